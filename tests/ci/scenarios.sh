@@ -97,6 +97,7 @@ version_scenarios=(
 	# The commit guard uses the server's symbols.
 	TestCancelledCommitKeepsWaiting
 	TestCommitGuardLeavesOtherWorkCancellable
+	TestLockWaitAfterACommitOfTheSameQueryIsCancellable
 	TestCommitsContinueWithoutAStandbyWhileTheCheckpointerIsBusy
 	TestSubscriptionWithABacklogReadsTheConfiguration
 	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover

@@ -239,6 +239,23 @@ func TestCommitGuardLeavesOtherWorkCancellable(t *testing.T) {
 	}
 }
 
+// A statement locks its tables during its analysis, before the guard learns that it has begun.
+func TestLockWaitAfterACommitOfTheSameQueryIsCancellable(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 14 {
+		// Job all runs this.
+		t.Skip("PostgreSQL 13 doesn't show the guard that wait")
+	}
+	n := newGuardedNode(t, "a", nil)
+	owner, waiter := n.connectBackend(), n.connectBackend()
+	n.must(<-owner.start("create table locked (); commit; begin; lock locked"))
+
+	script := func(row int) string { return "begin; " + insert(row) + "; commit; select from locked" }
+	waiter.wantCancellable(script(1), "wait_event = 'relation'")
+	n.must(<-waiter.start("set lock_timeout = 50"))
+	waiter.wantError("lock_timeout", waiter.start(script(2)), lockNotAvailable)
+}
+
 // A transaction with NOTIFY waits for the previous one's commit, after the guard has begun to hold signals back.
 func TestCommitThatQueuesForNotifyIsRolledBackByItsTimeout(t *testing.T) {
 	if harness.MajorVersion(t) < 14 {

@@ -48,7 +48,7 @@ static void on_sigint(int number, siginfo_t *info, void *context) {
 		syscall(SYS_tgkill, pid, pid, number);
 	else if (holding && !awaits_lock(context))
 		held = true;
-	else if (is_current(committed_query))
+	else if (is_current(committed_query) && !awaits_lock(context)) // the next statement locks before on_analysis
 		cancelled_query = committed_query;
 	else if (server_action.sa_handler != SIG_IGN)
 		server_action.sa_sigaction(number, info, context);
