@@ -249,7 +249,8 @@ func relayUpTo(t *testing.T, port string, limit int64, delay time.Duration) stri
 // to connect lasts longer than wal_retrieve_retry_interval, so PostgreSQL never sleeps between two of them (K33).
 func TestRestoredRestOfARecordReachesCascadingStandby(t *testing.T) {
 	t.Parallel()
-	for name, delay := range map[string]time.Duration{"connections fail at once": 0, "after 3 s": 3 * time.Second} {
+	delays := map[string]time.Duration{"connections fail at once": 0, "after 3 s": 3 * time.Second, "never": time.Hour}
+	for name, delay := range delays {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := harness.NewArchive(t)

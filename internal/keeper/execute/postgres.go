@@ -29,6 +29,7 @@ type Postmaster interface {
 	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.RejectedValue, error)
 
 	WakeRecovery(ctx context.Context) error
+	EndConnectionAttempt() error
 	TerminateWALReceiver(pid int)
 	Promote(ctx context.Context) error
 }

@@ -32,7 +32,10 @@ var errNotReplayed = errors.New("PostgreSQL doesn't replay the WAL from the arch
 
 // walFetcher runs the user's restore_command, and lets the running standby replay the segments that it returns.
 type walFetcher struct {
-	process recoveryWaker
+	process interface {
+		recoveryWaker
+		EndConnectionAttempt() error
+	}
 	dataDir interface {
 		FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error)
 		WithdrawWAL() error
@@ -112,14 +115,15 @@ func (f *walFetcher) awaitFetchedWAL(ctx context.Context, missing postgresql.Mis
 		if replayedAll := o.AwaitsWAL && replayed >= end && endSuffices; replayedAll || o.Primary {
 			return replayed, nil
 		}
-		// A standby that is connecting takes the offer when that attempt has failed.
-		isIdle := o.AwaitsWAL
-		if o.Connecting {
-			isIdle = replayed >= end
-		}
-		if isIdle {
+		if o.AwaitsWAL || o.Connecting {
 			attempts++
-			if err := f.process.WakeRecovery(ctx); err != nil {
+			var err error
+			if o.Connecting && replayed < end {
+				err = f.process.EndConnectionAttempt() // it takes the offer only afterwards, and an attempt may hang
+			} else {
+				err = f.process.WakeRecovery(ctx)
+			}
+			if err != nil {
 				f.log.Debug("cannot wake recovery for the WAL from the archive", zap.Error(err))
 			}
 		}

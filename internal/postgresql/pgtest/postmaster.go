@@ -24,6 +24,9 @@ func (i *Instance) Postmaster() Postmaster { return Postmaster{i} }
 // ExitError returns an error without a reason.
 func (p Postmaster) ExitError() error { return errors.New("postgres exited unexpectedly") }
 
+// EndConnectionAttempt does nothing: a simulated attempt takes no time.
+func (p Postmaster) EndConnectionAttempt() error { return nil }
+
 // TerminateWALReceiver does nothing: a simulated receiver exits as soon as primary_conninfo changes.
 func (p Postmaster) TerminateWALReceiver(int) {}
 

@@ -94,5 +94,17 @@ func (p *Postmaster) startupPID(ctx context.Context) (int, error) {
 	return process.StartupPID(), nil
 }
 
+// EndConnectionAttempt terminates the WAL receiver of a standby that is connecting, which then looks for WAL elsewhere.
+func (p *Postmaster) EndConnectionAttempt() error {
+	process, err := p.requireRunning("find the WAL receiver")
+	if err != nil {
+		return err
+	}
+	if pid := process.WALReceiverPID(); pid != 0 {
+		p.TerminateWALReceiver(pid)
+	}
+	return nil
+}
+
 // TerminateWALReceiver terminates the WAL receiver with this process ID, if it is still running.
 func (p *Postmaster) TerminateWALReceiver(pid int) { p.tracker.TerminateChildren(pid) }

@@ -67,14 +67,17 @@ func (p *Process) StartupPID() int { return p.childOfType("startup") }
 // StartupSleeps reports whether the startup process of a postmaster is waiting for anything but the CPU or a disk.
 func (p *Process) StartupSleeps() bool { return stateOf(p.StartupPID()) == "S" }
 
+// WALReceiverPID returns the process ID of a postmaster's WAL receiver, which may still be connecting, or 0.
+func (p *Process) WALReceiverPID() int { return p.childOfType("walreceiver") }
+
 // HasWALReceiver reports whether a postmaster has a WAL receiver, which may still be connecting.
-func (p *Process) HasWALReceiver() bool { return p.childOfType("walreceiver") != 0 }
+func (p *Process) HasWALReceiver() bool { return p.WALReceiverPID() != 0 }
 
 // IsStreaming reports whether a postmaster has a WAL receiver that has received WAL. It requires update_process_title.
 func (p *Process) IsStreaming() bool {
 	// The title changes only with WAL beyond what the standby had (XLogWalRcvFlush in walreceiver.c). Until then, the
 	// receiver rewrites its last segment.
-	receiver := p.childOfType("walreceiver")
+	receiver := p.WALReceiverPID()
 	return receiver != 0 && (strings.Contains(Title(receiver), " streaming ") || positionOf(receiver).Segment != "")
 }
 
