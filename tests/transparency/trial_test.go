@@ -186,7 +186,8 @@ func (c *client) interrupt(statementEnded context.Context, s *session, tr trial)
 // judgeResult returns what is wrong with the result of the statement, or nil.
 func (c *client) judgeResult(s *session, tr trial, result error) error {
 	reply, _ := errors.AsType[*pgconn.PgError](result)
-	isInterrupted := reply != nil && (reply.Code == "57014" || reply.Code == "55P03") // cancelled, lock not available
+	// Cancelled, lock not available, and a failed program: PostgreSQL signals the whole process group of a backend.
+	isInterrupted := reply != nil && (reply.Code == "57014" || reply.Code == "55P03" || reply.Code == "38000")
 	switch {
 	case result != nil && tr.interruption == terminateBackend:
 		return nil // the outcome of a session that ends is unknown
