@@ -149,6 +149,10 @@ func TestPasswordOfPrimaryConninfoPrevailsOverPGPASSWORD(t *testing.T) {
 
 	primary.SQL().Query(insert(2))
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+	harness.Await(t, waitTimeout, "status shows the primary", func() (string, bool) {
+		out := c.Ctl("status")
+		return out, strings.Contains(out, "streaming, last heard")
+	})
 	if k.Logged(0, harness.ReplicationPassword) {
 		t.Error("the password was logged")
 	}

@@ -34,8 +34,7 @@ func (t *upstreamTracker) observe(o postgresql.Observation, db *cluster.DB) clus
 		return cluster.Upstream{}
 	}
 	conninfo, _ := conf.SplitPassword(db.Spec.FollowConfig.StandbySettings.Conninfo())
-	applied, _ := conf.SplitPassword(o.FileParameters["primary_conninfo"]) // it may have an empty password
-	if !o.IsStandby() || applied != conninfo {
+	if !o.IsStandby() || !conf.IsConninfoFor(o.FileParameters["primary_conninfo"], conninfo) {
 		// Until the instance has the new setting, its WAL receiver may be connected to the previous upstream.
 		return cluster.Upstream{}
 	}

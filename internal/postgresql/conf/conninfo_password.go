@@ -14,6 +14,9 @@ const UpstreamPassfileName = "stolon-upstream.pgpass"
 // reject the original too, but its error would quote a part of it.
 const malformedConninfo = "primaryConninfo-is-malformed"
 
+// emptyPassword is appended to a connection string to override a password in the environment.
+const emptyPassword = " password=''"
+
 // SplitPassword returns the primary_conninfo for a user's connection string, and the content of UpstreamPassfileName.
 // PostgreSQL logs the parameter whenever a reload changes it (ProcessConfigFileInternal in guc.c), so it must have no
 // secret. A connection string without one is returned unchanged, and needs no file.
@@ -44,7 +47,13 @@ func SplitPassword(text string) (withoutSecrets, passfile string) {
 // may have a password. The empty value is added only then, because the tools of 0.17 can't parse its quotes.
 func (l Libpq) preferPassfile(text string) string {
 	if _, hasPassword := l.overrides()["password"]; hasPassword {
-		return text + " password=''"
+		return text + emptyPassword
 	}
 	return text
+}
+
+// IsConninfoFor reports whether a primary_conninfo is the one that a keeper writes for a user's connection string.
+func IsConninfoFor(parameter, text string) bool {
+	want, _ := SplitPassword(text)
+	return parameter == want || parameter == want+emptyPassword
 }
