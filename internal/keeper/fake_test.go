@@ -228,6 +228,8 @@ func (f fakePostmaster) StopForSwitchover(context.Context, string) (wal.LSN, err
 
 func (f fakePostmaster) ExitError() error { return errors.New("FATAL: bad checkpoint") }
 
+func (f fakePostmaster) EndConnectionAttempt() error { return nil }
+
 func (f fakePostmaster) TerminateWALReceiver(int) {}
 
 func (f fakePostmaster) Start(ctx context.Context, c conf.Config, _ bool) error {

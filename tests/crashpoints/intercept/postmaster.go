@@ -50,6 +50,11 @@ func (p postmaster) Promote(ctx context.Context) error {
 	return p.next.Promote(ctx)
 }
 
+func (p postmaster) EndConnectionAttempt() error {
+	p.before("EndConnectionAttempt")
+	return p.next.EndConnectionAttempt()
+}
+
 func (p postmaster) TerminateWALReceiver(pid int) {
 	p.before("TerminateWALReceiver")
 	p.next.TerminateWALReceiver(pid)
