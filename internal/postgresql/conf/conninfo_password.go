@@ -52,8 +52,7 @@ func (l Libpq) preferPassfile(text string) string {
 	return text
 }
 
-// IsConninfoFor reports whether a primary_conninfo is the one that a keeper writes for a user's connection string.
-func IsConninfoFor(parameter, text string) bool {
-	want, _ := SplitPassword(text)
-	return parameter == want || parameter == want+emptyPassword
+// IsConninfoFor reports whether a primary_conninfo is the one that a keeper writes for a result of SplitPassword.
+func IsConninfoFor(parameter, withoutSecrets string) bool {
+	return parameter == withoutSecrets || parameter == withoutSecrets+emptyPassword
 }
