@@ -113,11 +113,8 @@ func TestOldMinorReleaseAdmitsUsersOnlyWhenCommitsWait(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := running(t, nil)
+				h := synchronousMaster(t)
 				defer func() { h.stop() }()
-				h.goSynchronous()
-				h.pg.stream(20, "db2")
-				synctest.Sleep(3 * time.Second)
 				if tt.emptyList {
 					h.setSyncList()
 				}
@@ -153,11 +150,8 @@ func TestOldMinorReleaseAdmitsUsersOnlyWhenCommitsWait(t *testing.T) {
 // protocol.md K29. The previous process of the keeper has asked a backend to release commits, and that is suspended.
 func TestNoListIsWrittenWhileAReleaseMayTakeEffect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := running(t, nil)
+		h := synchronousMaster(t)
 		defer func() { h.stop() }()
-		h.goSynchronous()
-		h.pg.stream(20, "db2")
-		synctest.Sleep(3 * time.Second)
 		h.setSyncList()
 		h.pg.set(func() { h.pg.releaseRuns = errors.New("it has not ended yet") })
 
