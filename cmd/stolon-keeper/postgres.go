@@ -73,7 +73,8 @@ func openPostgres(ctx context.Context, c *preflight.Config, log *zap.Logger) (pg
 	}
 
 	proc.LogEnvironment(log)
-	if c.Libpq, err = programs.Libpq(ctx); err != nil {
+	running, _ := tracker.Running() // the keeper's first inspection reports an error
+	if c.Libpq, err = programs.Libpq(ctx, running); err != nil {
 		return pg, fmt.Errorf("%w (--pg-bin-path)", err)
 	}
 	c.WarnIfPasswordExposed(log)

@@ -153,6 +153,16 @@ func TestPasswordOfPrimaryConninfoPrevailsOverPGPASSWORD(t *testing.T) {
 		out := c.Ctl("status")
 		return out, strings.Contains(out, "streaming, last heard")
 	})
+
+	// The postmaster keeps the variable if a keeper without it adopts the instance.
+	k.Kill()
+	k.Env = nil
+	k.Start()
+	c.Patch(`{"pgParameters": {"work_mem": "5MB"}}`)
+	k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
+	k.SQL().Query("select pg_terminate_backend(pid) from pg_stat_wal_receiver")
+	primary.SQL().Query(insert(3))
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
 	if k.Logged(0, harness.ReplicationPassword) {
 		t.Error("the password was logged")
 	}

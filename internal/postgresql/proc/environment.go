@@ -58,10 +58,10 @@ func variableName(assignment string) string {
 	return name
 }
 
-// variableNames returns the sorted names of the keeper's environment variables that match.
-func variableNames(match func(name string) bool) []string {
+// variableNames returns the sorted names of the variables in an environment that match.
+func variableNames(env []string, match func(name string) bool) []string {
 	var names []string
-	for _, v := range os.Environ() {
+	for _, v := range env {
 		if name := variableName(v); match(name) {
 			names = append(names, name)
 		}
@@ -95,10 +95,10 @@ func isSecret(name string) bool {
 // LogEnvironment logs the names, never the values, of the variables that child processes don't
 // inherit.
 func LogEnvironment(log *zap.Logger) {
-	if names := variableNames(isSecret); len(names) > 0 {
+	if names := variableNames(os.Environ(), isSecret); len(names) > 0 {
 		log.Info("environment variables removed for all child processes", zap.Strings("variables", names))
 	}
-	if names := variableNames(redirectsUtilities); len(names) > 0 {
+	if names := variableNames(os.Environ(), redirectsUtilities); len(names) > 0 {
 		log.Info("environment variables removed for PostgreSQL's utilities; the server and users' commands inherit them",
 			zap.Strings("variables", names))
 	}
@@ -107,7 +107,9 @@ func LogEnvironment(log *zap.Logger) {
 // Libpq inspects the client library that PostgreSQL's programs load. The library may be newer than the programs, and no
 // program prints the library's version. So pg_isready is given a connection string with require_auth to parse. If
 // pg_isready can't be run, require_auth counts as unsupported: an unknown keyword would stop replication.
-func (r *Runner) Libpq(ctx context.Context) (conf.Libpq, error) {
+//
+// running is the postmaster that the keeper is about to adopt, or nil. It may have other variables than the keeper.
+func (r *Runner) Libpq(ctx context.Context, running *Process) (conf.Libpq, error) {
 	const (
 		requireAuthMajor = 16
 		noResponse       = 2 // pg_isready's exit status; for an invalid connection string it is 3
@@ -116,7 +118,11 @@ func (r *Runner) Libpq(ctx context.Context) (conf.Libpq, error) {
 	if err != nil {
 		return conf.Libpq{}, err
 	}
-	libpq := conf.Libpq{HasRequireAuth: major >= requireAuthMajor, Variables: variableNames(redirectsUtilities)}
+	env := os.Environ()
+	if running != nil {
+		env = append(env, environmentOf(running.PID)...)
+	}
+	libpq := conf.Libpq{HasRequireAuth: major >= requireAuthMajor, Variables: variableNames(env, redirectsUtilities)}
 	if libpq.HasRequireAuth {
 		return libpq, nil
 	}

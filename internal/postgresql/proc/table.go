@@ -32,10 +32,17 @@ func ServerIn(dataDir string) Filter {
 
 // WithEnv selects the processes that were started with a variable, given as NAME=value.
 func WithEnv(assignment string) Filter {
-	return func(p procfs.Proc) bool {
-		env, err := p.Environ()
-		return err == nil && slices.Contains(env, assignment)
+	return func(p procfs.Proc) bool { return slices.Contains(environmentOf(p.PID), assignment) }
+}
+
+// environmentOf returns the environment with which a process was started, or nil if it can't be read.
+func environmentOf(pid int) []string {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return nil
 	}
+	env, _ := p.Environ() // the process may have ended, or be another user's
+	return env
 }
 
 // Matches reports whether the process exists and is selected.
