@@ -20,7 +20,7 @@ import (
 const restoreVariable = "STOLON_RESTORES"
 
 // RestoreBackup runs a shell command that restores a backup into the data directory. In the command, %d
-// stands for the data directory and %% for %. progress gets a line of output from time to time.
+// stands for the data directory and %% for %. progress gets each line of its output.
 //
 // The remains of an interrupted attempt are removed. Any other data was put there by an operator,
 // and is set aside.
@@ -58,7 +58,7 @@ func (p *Provisioner) RestoreBackup(ctx context.Context, command string, progres
 func (p *Provisioner) runRestore(ctx context.Context, command string, progress func(string)) error {
 	c := proc.Shell(expandCommand(command, p.dir.Path()))
 	c.Env = []string{restoreEnv(p.dir.Path())}
-	c.OnLine = throttle(progress)
+	c.OnLine = progress
 	if err := p.programs.Run(ctx, c); err != nil {
 		return err
 	}
