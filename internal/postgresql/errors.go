@@ -40,7 +40,7 @@ var (
 	// tlsFailure matches the errors of be_tls_init in be-secure-openssl.c.
 	tlsFailure = regexp.MustCompile(`(server|root) certificate file|private key|certificate revocation list|` +
 		`SSL (context|protocol version)|cipher (list|suites)|\b(EC)?DH(:| parameters)|ssl_groups|_protocol_version`)
-	invalidFile = regexp.MustCompile(`configuration file "([^"]*/)?postgresql\.conf" contains errors`)
+	invalidFile = regexp.MustCompile(`configuration file "([^"]*/)?(postgresql|stolon)\.conf" contains errors`)
 )
 
 // IsTLSFailure reports whether the error of a start says that PostgreSQL can't set up TLS, or rejects its configuration

@@ -32,6 +32,7 @@ safety_scenarios=(
 	TestCommitThatQueuesForNotifyIsRolledBackByItsTimeout
 	TestCommitsContinueWithoutAStandbyWhileTheCheckpointerIsBusy
 	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
+	TestKeepersDataKeepsItsSynchronousStandbys
 	TestInternalOnly
 	TestLostData
 	TestElectedStandbyFetchesMissingWAL
@@ -92,6 +93,8 @@ store_scenarios=(
 version_scenarios=(
 	# The proof of a list of synchronous standbys relies on wait events.
 	TestStandbyIsNotInSyncWhileTheCheckpointerIsSuspended
+	# Backups omit the content of pg_serial.
+	TestBackupStartsWithoutStolon
 	# COPY leaves unused pages since 16.
 	TestRewindKeepsNoFileOfACrashedCluster
 	# The commit guard uses the server's symbols.

@@ -173,14 +173,11 @@ func TestWalLevelIsReplicaOrLogical(t *testing.T) {
 // ALTER SYSTEM fails and has no effect (CFG-4).
 func TestAlterSystemFails(t *testing.T) {
 	t.Parallel()
-	spec := harness.FastSpec(
-		harness.Spec{"failInterval": "20s", "pgParameters": harness.Parameters(map[string]string{"fsync": "on"})},
-	)
-	c := harness.Start(t, harness.Options{Keepers: 1, Spec: spec})
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"})})
 	k := c.Keepers[0]
 	before := k.SQL().Query("show work_mem")
 	_, err := k.SQL().Try(waitTimeout, "alter system set work_mem = '123MB'")
-	want := `could not fsync file "postgresql.auto.conf": Invalid argument`
+	want := `could not open file "postgresql.auto.conf.tmp": Permission denied`
 	if harness.MajorVersion(t) >= 17 {
 		want = "ALTER SYSTEM is not allowed in this environment"
 	}

@@ -34,9 +34,7 @@ var canceledQuery = regexp.MustCompile(
 func wantQuietPostgres(t *testing.T, k *harness.Keeper, mark int) {
 	t.Helper()
 	for _, line := range postgresLine.FindAllStringSubmatch(k.Log(), -1) {
-		// Before PostgreSQL 17 a base backup warns about the symbolic link that disables ALTER SYSTEM.
-		if line[1] != "LOG" && !strings.Contains(line[2], `skipping special file "./postgresql.auto.conf"`) &&
-			!canceledQuery.MatchString(line[2]) {
+		if line[1] != "LOG" && !canceledQuery.MatchString(line[2]) {
 			t.Errorf("%s: PostgreSQL has logged %s", k.UID, line[0])
 		}
 	}

@@ -476,6 +476,9 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 	if done, total, ok := postgresql.ParseProgress(rewound); !ok || done == 0 || done != total {
 		t.Errorf("the last progress line of pg_rewind is %q", rewound)
 	}
+	if own := readBytes(t, a.options.DataDir, "pg_serial/stolon.conf"); !strings.Contains(string(own), "listen_addresses") {
+		t.Errorf("the rewound data has only these parameters of its own: %q", own) // protocol.md K49
+	}
 	a.start(b.behind("a"))
 	a.caughtUp(b)
 	if got := a.query("select string_agg(i::text, ',' order by i) from t"); got != "1,3" {

@@ -1,8 +1,8 @@
 // Package conf renders and parses PostgreSQL's configuration: parameters, pg_hba.conf entries,
 // connection strings and recovery settings. It is pure, and its output is deterministic.
 //
-// Start with Config. Renderer computes it from the cluster data, File renders it as postgresql.conf, and Applied is
-// what a running instance was given.
+// Start with Config. Renderer computes it from the cluster data, MainFile renders it as postgresql.conf, and
+// Applied is what a running instance was given.
 package conf
 
 import "maps"

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// File returns the text of postgresql.conf: the sorted parameters, followed by the sorted recovery
+// File returns the text of a single configuration file: the sorted parameters, followed by the sorted recovery
 // settings, which override parameters of the same name.
 func File(c Config) string {
 	params, recovery := c.Parameters, map[string]string{}
@@ -48,18 +48,18 @@ var fileUnescaper = strings.NewReplacer(
 	`\\`, `\`, `''`, `'`, `\n`, "\n", `\r`, "\r", `\t`, "\t", `\f`, "\f", `\b`, "\b",
 )
 
-// Parse returns the parameters in a text that File has returned.
+// Parse returns the parameters in a text that File or MainFile has returned, including those of its InstanceFile.
 func Parse(text string) map[string]string {
 	parameters := map[string]string{}
 	for l := range strings.Lines(text) {
-		if name, quoted, found := strings.Cut(l, " = '"); found {
+		if name, quoted, found := strings.Cut(strings.TrimPrefix(l, instancePrefix), " = '"); found {
 			parameters[name] = fileUnescaper.Replace(strings.TrimSuffix(quoted, "'\n"))
 		}
 	}
 	return parameters
 }
 
-// Lookup returns the value of a parameter in a text that File has returned.
+// Lookup returns the value of a parameter in a text, as Parse does.
 func Lookup(text, name string) (value string, ok bool) {
 	value, ok = Parse(text)[name]
 	return value, ok

@@ -231,7 +231,7 @@ func (d *Dir) RollbackAdoption(context.Context) error {
 		}
 	}
 
-	for _, name := range []string{layout.FirstStartConf, layout.FirstStartHBA} {
+	for _, name := range []string{layout.FirstStartConf, layout.FirstStartHBA, layout.AutoConfTemp} {
 		if err := fileutil.RemoveFile(d.layout.Path(name)); err != nil {
 			return err
 		}

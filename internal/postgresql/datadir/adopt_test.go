@@ -15,13 +15,6 @@ import (
 // The data's own configuration is included in every first start, even after interruptions, and is
 // kept after the keeper's configuration has replaced it.
 func TestAdoptionSavesOriginalConfig(t *testing.T) {
-	for _, major := range []int{allowAlterSystemMajor - 1, allowAlterSystemMajor} {
-		testAdoptionSavesOriginalConfig(t, major)
-	}
-}
-
-func testAdoptionSavesOriginalConfig(t *testing.T, major int) {
-	t.Helper()
 	ctx := t.Context()
 	d := newDir(t, testutil.Options(t))
 	testutil.DataDir(t, d.Path(), 1)
@@ -47,7 +40,7 @@ func testAdoptionSavesOriginalConfig(t *testing.T, major int) {
 	c := conf.Config{Parameters: map[string]string{"port": "5432"}, HBA: []string{"local all all trust"}}
 	first := func(when string) {
 		t.Helper()
-		testutil.Must(t, d.Config().WriteForStart(c, true, major))
+		testutil.Must(t, d.Config().WriteForStart(c, true))
 		want := "include '" + outside + "'\ninclude 'stolon-adopting/alters.conf'\nport = '5432'\n"
 		if got := read(layout.FirstStartConf); got != want {
 			t.Errorf("%s: configuration = %q, want %q", when, got, want)
@@ -68,15 +61,18 @@ func testAdoptionSavesOriginalConfig(t *testing.T, major int) {
 	if got := read("postgresql.auto.conf") + read("postmaster.opts"); got != altered+started {
 		t.Errorf("after the rollback: %q", got)
 	}
+	if fileutil.Exists(filepath.Join(d.Path(), layout.AutoConfTemp)) {
+		t.Error("ALTER SYSTEM still fails after the rollback")
+	}
 	first("after a failure")
 
-	testutil.Must(t, d.Config().WriteForStart(c, false, major))
+	testutil.Must(t, d.Config().WriteForStart(c, false))
 	got := read("stolon-original-config/postgresql.auto.conf") + read("stolon-original-config/pg_hba.conf")
 	if got != altered+hba {
 		t.Errorf("kept: %q", got)
 	}
 	// Adopted again, it is data of our own.
-	testutil.Must(t, d.Config().WriteForStart(c, true, major))
+	testutil.Must(t, d.Config().WriteForStart(c, true))
 	if got, want := read(layout.FirstStartConf), "include 'postgresql.conf'\nport = '5432'\n"; got != want {
 		t.Errorf("configuration of our own data = %q, want %q", got, want)
 	}
@@ -96,7 +92,7 @@ func TestRollbackRestoresSignalFiles(t *testing.T) {
 			if standby {
 				c.Recovery = &conf.Recovery{Standby: true}
 			}
-			testutil.Must(t, d.Config().WriteForStart(c, true, 15))
+			testutil.Must(t, d.Config().WriteForStart(c, true))
 			testutil.Must(t, d.RollbackAdoption(t.Context()))
 			for _, name := range []string{layout.StandbySignal, layout.RecoverySignal} {
 				if there := fileutil.Exists(filepath.Join(d.Path(), name)); there != (name == was) {
@@ -107,12 +103,12 @@ func TestRollbackRestoresSignalFiles(t *testing.T) {
 	}
 }
 
-// A backup by pg_basebackup leaves out the link that stands for postgresql.auto.conf.
+// A backup by pg_basebackup leaves out the link that stands for postgresql.auto.conf in older data.
 func TestAdoptionSkipsBackupOfKeeperData(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	testutil.DataDir(t, d.Path(), 1)
 	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), layout.FirstStartConf), nil, 0o600))
-	testutil.Must(t, d.Config().WriteForStart(conf.Config{}, true, 15))
+	testutil.Must(t, d.Config().WriteForStart(conf.Config{}, true))
 	if fileutil.Exists(filepath.Join(d.Path(), layout.AdoptingDir)) {
 		t.Error("a keeper's data was treated as foreign data")
 	}
@@ -123,7 +119,7 @@ func TestAdoptionNamesMissingConfigFile(t *testing.T) {
 	testutil.DataDir(t, d.Path(), 1)
 	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postmaster.opts"),
 		[]byte(`postgres "-c" "config_file=/none/postgresql.conf"`), 0o600))
-	err := d.Config().WriteForStart(conf.Config{}, true, 15)
+	err := d.Config().WriteForStart(conf.Config{}, true)
 	if err == nil || !strings.Contains(err.Error(), "/none/postgresql.conf") ||
 		!strings.Contains(err.Error(), "put a copy in "+d.Path()) {
 		t.Errorf("WriteForStart = %v", err)

@@ -19,18 +19,9 @@ func (d *Dir) Config() Config { return Config{d.layout} }
 // ConfigOf returns the configuration files of a data directory.
 func ConfigOf(dataDir string) Config { return Config{layout.Layout{DataDir: dataDir}} }
 
-// ALTER SYSTEM would make the instances differ. Since PostgreSQL 17 it can be disabled. Earlier
-// versions get a postgresql.auto.conf that is a link to /dev/null, so that the command fails as it
-// does under stolon 0.17. A base backup of such data logs that it skipped a special file.
-const (
-	allowAlterSystemMajor = 17
-	emptyAutoConf         = "# ALTER SYSTEM is refused; use pgParameters in the cluster specification.\n"
-)
-
-// WriteForStart writes the configuration and the signal files for a start of data with the given
-// major version. With firstStart, the data's own configuration is saved and stays in effect, except
-// where c overrides it.
-func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
+// WriteForStart writes the configuration and the signal files for a start. With firstStart, the data's own
+// configuration is saved and stays in effect, except where c overrides it.
+func (f Config) WriteForStart(c conf.Config, firstStart bool) error {
 	saveOriginal := f.finishAdoption
 	if firstStart {
 		saveOriginal = f.beginAdoption
@@ -38,7 +29,7 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
 	if err := saveOriginal(); err != nil {
 		return err
 	}
-	if err := f.resetAutoConf(major); err != nil {
+	if err := f.DisableAlterSystem(); err != nil {
 		return err
 	}
 
@@ -55,6 +46,9 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
 		}
 		return f.Write(c)
 	}
+	if err := f.RecreateInstanceFile(); err != nil {
+		return err
+	}
 	includes, err := f.originalIncludes()
 	if err != nil {
 		return err
@@ -67,10 +61,10 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
 	if err := f.ensureCertificate(parameters); err != nil {
 		return err
 	}
-	return f.write(c, includes, layout.FirstStartConf, layout.FirstStartHBA)
+	return f.write(c, includes+conf.File(c), layout.FirstStartConf, layout.FirstStartHBA)
 }
 
-// Write writes postgresql.conf, pg_hba.conf and, if c says so, pg_ident.conf. If c turns TLS on, it may create a
+// Write writes the parameters, pg_hba.conf and, if c says so, pg_ident.conf. If c turns TLS on, it may create a
 // certificate. It leaves the signal files alone.
 func (f Config) Write(c conf.Config) error {
 	if err := f.writeIdent(c.Ident); err != nil {
@@ -82,7 +76,24 @@ func (f Config) Write(c conf.Config) error {
 			return err
 		}
 	}
-	return f.write(c, "", layout.MainConf, layout.HBAConf)
+
+	// In this order, no crash leaves a postgresql.conf that relies on a missing file for its synchronous standbys.
+	mainFile := conf.MainFile(c)
+	if err := fileutil.WriteDurably(f.layout.Path(layout.InstanceConf), conf.InstanceFile(mainFile)); err != nil {
+		return err
+	}
+	return f.write(c, mainFile, layout.MainConf, layout.HBAConf)
+}
+
+// RecreateInstanceFile gives a copy of a keeper's data the parameters that backups and pg_rewind omit. It does nothing
+// for other data, or if the file exists.
+func (f Config) RecreateInstanceFile() error {
+	mainFile, err := fileutil.ReadOptional(f.layout.Path(layout.MainConf))
+	path, text := f.layout.Path(layout.InstanceConf), conf.InstanceFile(mainFile)
+	if err != nil || text == "" || fileutil.Exists(path) {
+		return err
+	}
+	return fileutil.WriteDurably(path, text)
 }
 
 // writeIdent replaces or restores pg_ident.conf. The first replacement saves the operator's file.
@@ -116,12 +127,12 @@ func (f Config) writePassfile(text string) error {
 	return fileutil.WriteFile(path, text)
 }
 
-// write writes c to the files with these names. The parameters follow the given include directives.
-func (f Config) write(c conf.Config, includes, confName, hbaName string) error {
+// write writes the text of c's parameters, and its pg_hba.conf, to the files with these names.
+func (f Config) write(c conf.Config, parameters, confName, hbaName string) error {
 	if err := f.writePassfile(c.Passfile()); err != nil {
 		return err
 	}
-	if err := fileutil.WriteFile(f.layout.Path(confName), includes+conf.File(c)); err != nil {
+	if err := fileutil.WriteFile(f.layout.Path(confName), parameters); err != nil {
 		return err
 	}
 	if err := fileutil.WriteFile(f.layout.Path(hbaName), conf.HBAFile(c)); err != nil {
@@ -180,22 +191,4 @@ func (f Config) setSignal(name string, present bool) error {
 		return fileutil.WriteFile(f.layout.Path(name), "")
 	}
 	return fileutil.RemoveFile(f.layout.Path(name))
-}
-
-// resetAutoConf discards the settings of ALTER SYSTEM.
-func (f Config) resetAutoConf(major int) error {
-	if major < allowAlterSystemMajor {
-		return fileutil.LinkToDevNull(f.layout.Path(layout.AutoConf))
-	}
-	return fileutil.WriteFile(f.layout.Path(layout.AutoConf), emptyAutoConf)
-}
-
-// isAutoConfReset reports whether postgresql.auto.conf is as resetAutoConf leaves it.
-func (f Config) isAutoConfReset() (bool, error) {
-	path := f.layout.Path(layout.AutoConf)
-	if fileutil.IsDevNullLink(path) {
-		return true, nil
-	}
-	text, err := fileutil.ReadOptional(path)
-	return text == emptyAutoConf, err
 }

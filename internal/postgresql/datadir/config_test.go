@@ -26,8 +26,8 @@ func TestSignalFilesMatchTheConfig(t *testing.T) {
 			t.Run(before.name+" to "+tt.name, func(t *testing.T) {
 				d := newDir(t, testutil.Options(t))
 				testutil.DataDir(t, d.Path(), 1)
-				testutil.Must(t, d.Config().WriteForStart(conf.Config{Recovery: before.recovery}, false, 15))
-				testutil.Must(t, d.Config().WriteForStart(conf.Config{Recovery: tt.recovery}, false, 15))
+				testutil.Must(t, d.Config().WriteForStart(conf.Config{Recovery: before.recovery}, false))
+				testutil.Must(t, d.Config().WriteForStart(conf.Config{Recovery: tt.recovery}, false))
 				l, err := d.ReadFiles()
 				testutil.Must(t, err)
 				if l.StandbySignal != tt.standby || l.RecoverySignal != tt.recover {
@@ -53,41 +53,57 @@ func TestWriteForStartWritesTheFilesOf017(t *testing.T) {
 		testutil.Must(t, err)
 		return string(b)
 	}
-	testutil.Must(t, d.Config().WriteForStart(c, true, 15))
+	testutil.Must(t, d.Config().WriteForStart(c, true))
 	if got, want := read(layout.FirstStartConf), "port = '5432'\n"; got != want {
 		t.Errorf("first configuration without another = %q, want %q", got, want)
 	}
-	testutil.Must(t, d.Config().WriteForStart(c, false, 15))
-	testutil.Must(t, d.Config().WriteForStart(c, true, 15))
+	testutil.Must(t, d.Config().WriteForStart(c, false))
+	testutil.Must(t, d.Config().WriteForStart(c, true))
 	if got, want := read(layout.FirstStartConf), "include 'postgresql.conf'\nport = '5432'\n"; got != want {
 		t.Errorf("first configuration = %q, want %q", got, want)
 	}
-	if got, want := read("postgresql.conf"), "port = '5432'\n"; got != want {
+	if got, want := read("postgresql.conf"), conf.MainFile(c); got != want {
 		t.Errorf("postgresql.conf = %q, want %q", got, want)
 	}
 	if got, want := read("pg_hba.conf"), "local all all trust\n"; got != want {
 		t.Errorf("pg_hba.conf = %q, want %q", got, want)
 	}
 	testutil.Must(t, os.Remove(filepath.Join(d.Path(), "postgresql.auto.conf")))
-	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postgresql.auto.conf"), []byte("port = 1"), 0o600))
-	testutil.Must(t, d.Config().WriteForStart(c, false, 15))
-	if to, err := os.Readlink(filepath.Join(d.Path(), "postgresql.auto.conf")); err != nil || to != "/dev/null" {
-		t.Errorf("postgresql.auto.conf leads to %q, %v", to, err)
+	testutil.Must(t, os.Symlink(os.DevNull, filepath.Join(d.Path(), "postgresql.auto.conf")))
+	if d.Config().isForeign() {
+		t.Error("data with the link of 0.17 is not recognized as a keeper's")
 	}
-	testutil.Must(t, d.Config().WriteForStart(c, false, 17))
+	testutil.Must(t, d.Config().WriteForStart(c, false))
 	if got := read("postgresql.auto.conf"); got != emptyAutoConf {
-		t.Errorf("postgresql.auto.conf of PostgreSQL 17 has %q", got)
+		t.Errorf("postgresql.auto.conf has %q instead of the link", got)
 	}
-	if left, _ := filepath.Glob(filepath.Join(d.Path(), "*.tmp*")); len(left) > 0 {
+	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "postgresql.auto.conf"), []byte("port = 1"), 0o600))
+	testutil.Must(t, d.Config().WriteForStart(c, false))
+	if got := read("postgresql.auto.conf"); got != emptyAutoConf {
+		t.Errorf("postgresql.auto.conf has %q", got)
+	}
+	if left, _ := filepath.Glob(filepath.Join(d.Path(), "*.tmp?*")); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
+	}
+}
+
+// protocol.md K49. The old postgresql.conf has the list itself, as that of 0.17 does.
+func TestMainFileIsReplacedOnlyAfterTheInstanceFile(t *testing.T) {
+	dir := t.TempDir() // it lacks the directory of that file
+	const old = "synchronous_standby_names = 'a'\n"
+	testutil.Must(t, os.WriteFile(filepath.Join(dir, layout.MainConf), []byte(old), 0o600))
+	err := ConfigOf(dir).Write(conf.Config{Parameters: map[string]string{conf.SyncStandbyNames: "a"}})
+	if got, _ := fileutil.ReadOptional(filepath.Join(dir, layout.MainConf)); err == nil || got != old {
+		t.Errorf("got %q and the error %v, want the old file and an error", got, err)
 	}
 }
 
 func TestPgIdentReplacesAndRestoresTheOperatorsFile(t *testing.T) {
 	dir := t.TempDir()
+	testutil.DataDir(t, dir, 1)
 	path := filepath.Join(dir, "pg_ident.conf")
 	testutil.Must(t, os.WriteFile(path, []byte("own"), 0o600))
-	testutil.Must(t, ConfigOf(dir).WriteForStart(conf.Config{Ident: conf.Ident{Text: "during an adoption"}}, true, 15))
+	testutil.Must(t, ConfigOf(dir).WriteForStart(conf.Config{Ident: conf.Ident{Text: "during an adoption"}}, true))
 
 	for _, tt := range []struct {
 		ident conf.Ident

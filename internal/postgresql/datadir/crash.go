@@ -86,7 +86,7 @@ func (d *Dir) RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, prog
 	if err != nil {
 		return err
 	}
-	if err := d.Config().WriteForStart(c, false, major); err != nil {
+	if err := d.Config().WriteForStart(c, false); err != nil {
 		return err
 	}
 

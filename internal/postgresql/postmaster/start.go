@@ -96,7 +96,7 @@ func withSocketDirs(c conf.Config, dirs string) conf.Config {
 
 // launch makes one attempt to start the postmaster. hints is its wal_log_hints.
 func (p *Postmaster) launch(ctx context.Context, c conf.Config, firstStart bool, major int, hints bool) error {
-	if err := p.dir.Config().WriteForStart(c, firstStart, major); err != nil {
+	if err := p.dir.Config().WriteForStart(c, firstStart); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {

@@ -12,6 +12,7 @@ import (
 	"stolon/internal/atomicfile"
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/internal/layout"
 )
@@ -60,6 +61,9 @@ func sealStandby(dir, id string) error {
 	// The backup gets standby.signal before its first start. Otherwise a snapshot of the disk that is taken now, and
 	// restored later, would look like a primary's data.
 	if err := fileutil.WriteDurably(filepath.Join(dir, layout.StandbySignal), ""); err != nil {
+		return err
+	}
+	if err := datadir.ConfigOf(dir).RecreateInstanceFile(); err != nil {
 		return err
 	}
 	// The ID is written last: it is the commit point.

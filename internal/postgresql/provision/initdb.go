@@ -29,9 +29,8 @@ func (p *Provisioner) InitDB(ctx context.Context, o postgresql.InitDBOptions) er
 		return errors.Join(err, p.discardIncomplete(context.WithoutCancel(ctx)))
 	}
 
-	// The link marks the data as a keeper's, so that the first start doesn't save its configuration as if it were
-	// adopted.
-	if err := fileutil.LinkToDevNull(p.layout.Path(layout.AutoConf)); err != nil {
+	// This marks the data as a keeper's, so that the first start doesn't save its configuration as if it were adopted.
+	if err := p.dir.Config().DisableAlterSystem(); err != nil {
 		return err
 	}
 	if o.Scram {

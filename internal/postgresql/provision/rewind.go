@@ -71,7 +71,8 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 	if err != nil {
 		return err
 	}
-	// pg_rewind rejects a symbolic link where the source has a file (decide_file_action in pg_rewind/filemap.c).
+	// pg_rewind rejects a file where the source has the link of 0.17, and vice versa
+	// (decide_file_action in pg_rewind/filemap.c).
 	if err := fileutil.RemoveFile(p.layout.Path(layout.AutoConf)); err != nil {
 		return err
 	}
@@ -103,6 +104,9 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 			zap.Error(saveErr))
 	}
 	divergence, err := p.runRewind(ctx, command, from, progress)
+	if err == nil {
+		err = p.dir.Config().RecreateInstanceFile() // the data has no standby.signal yet, and could be started as a primary
+	}
 	if err == nil {
 		err = p.dir.MergeHintsSince(hintsSince)
 	}

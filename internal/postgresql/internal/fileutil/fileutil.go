@@ -152,20 +152,3 @@ func DiskUsage(ctx context.Context, dir string) (uint64, error) {
 	}
 	return total, nil
 }
-
-// IsDevNullLink reports whether path is a symbolic link to /dev/null.
-func IsDevNullLink(path string) bool {
-	target, err := os.Readlink(path)
-	return err == nil && target == os.DevNull
-}
-
-// LinkToDevNull replaces a file with a symbolic link to /dev/null.
-func LinkToDevNull(path string) error {
-	if IsDevNullLink(path) {
-		return nil
-	}
-	if err := RemoveFile(path); err != nil {
-		return err
-	}
-	return os.Symlink(os.DevNull, path)
-}

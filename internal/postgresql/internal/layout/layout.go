@@ -22,6 +22,7 @@ const (
 	RecoverySignal = "recovery.signal"
 	MainConf       = "postgresql.conf"
 	AutoConf       = "postgresql.auto.conf"
+	AutoConfTemp   = AutoConf + ".tmp"
 	HBAConf        = "pg_hba.conf"
 	IdentConf      = "pg_ident.conf"
 	OptsFile       = "postmaster.opts"
@@ -31,6 +32,8 @@ const (
 
 // Stolon's files in the data directory. They move together with the data that they describe.
 const (
+	// InstanceConf has the parameters that backups must omit.
+	InstanceConf = conf.InstanceDir + "/" + conf.InstanceFileName
 	// FirstStartConf and FirstStartHBA configure a first start, so that the data's own files stay unchanged until the
 	// adoption is complete. FirstStartConf has the same name in stolon 0.17.
 	FirstStartConf = "stolon-temp-postgresql.conf"

@@ -1,0 +1,39 @@
+package datadir
+
+import (
+	"os"
+
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+)
+
+const (
+	// allowAlterSystemMajor is the first version that has allow_alter_system, which gives a clearer error.
+	allowAlterSystemMajor = 17
+	// emptyAutoConf also marks the data as a keeper's.
+	emptyAutoConf = "# ALTER SYSTEM is refused; use pgParameters in the cluster specification.\n"
+)
+
+// DisableAlterSystem discards the settings of ALTER SYSTEM, and makes that command fail, because it would make the
+// instances differ. The command first writes layout.AutoConfTemp (AlterSystemSetConfigFile in guc.c), which is therefore
+// read-only. Backups omit that file, so the command works in a restored copy.
+func (f Config) DisableAlterSystem() error {
+	if err := fileutil.WriteFile(f.layout.Path(layout.AutoConf), emptyAutoConf); err != nil {
+		return err
+	}
+	if err := fileutil.WriteFile(f.layout.Path(layout.AutoConfTemp), ""); err != nil {
+		return err
+	}
+	return os.Chmod(f.layout.Path(layout.AutoConfTemp), 0o400)
+}
+
+// isAutoConfReset reports whether postgresql.auto.conf is as a keeper leaves it. Data of 0.17 and of the formats up to
+// 3 may have a link to /dev/null instead.
+func (f Config) isAutoConfReset() (bool, error) {
+	path := f.layout.Path(layout.AutoConf)
+	if target, _ := os.Readlink(path); target == os.DevNull { // after an error, it is no link
+		return true, nil
+	}
+	text, err := fileutil.ReadOptional(path)
+	return text == emptyAutoConf, err
+}
