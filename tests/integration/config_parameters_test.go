@@ -16,7 +16,9 @@ import (
 // (CFG-1, extended).
 func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2})
+	// Otherwise the standby may take over from the crashed master between that master's two starts.
+	spec := harness.FastSpec(harness.Spec{"fastFailover": false, "failInterval": "20s"})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
 	if _, output, code := c.RunCtl("", "update", "-p",
 		`{"pgParameters":{"log-min-duration-statement":"1s"}}`); code != 1 ||
 		!strings.Contains(output, "not a valid parameter name") {
