@@ -22,7 +22,8 @@ __attribute__((constructor)) static void load(void) { pthread_t thread; pthread_
 func StartThread(t testing.TB) string {
 	t.Helper()
 	library := filepath.Join(t.TempDir(), "thread.so")
-	compile := exec.Command("cc", "-shared", "-fPIC", "-pthread", "-Wl,-z,nodelete", "-o", library, "-x", "c", "-")
+	// It uses the server's C library, which may be older than this machine's.
+	compile := exec.Command("cc", "-shared", "-fPIC", "-nostdlib", "-Wl,-z,nodelete", "-o", library, "-x", "c", "-")
 	compile.Stdin = strings.NewReader(threadSource)
 	if output, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("compile the library with a thread: %v: %s", err, output)
