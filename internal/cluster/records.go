@@ -17,6 +17,9 @@ type View struct {
 	Proxies map[string]ProxyInfo  // by UID
 	// KeeperRevisions has the revision at which each keeper last published its info, by UID.
 	KeeperRevisions map[string]int64 `json:",omitempty"`
+	// PromotionBegun reports that the DB of Election has registered as a creator of its next timeline. A keeper does
+	// that before it promotes, and only while its DB is the master (protocol.md K7).
+	PromotionBegun bool `json:",omitempty"`
 	Records
 }
 

@@ -65,6 +65,11 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 
 	var ops []kv.Op
 	conds := []kv.Condition{c.candidacy.Leading()}
+	// The decision to replace an elected master may rely on the absence of its registration (protocol.md S11).
+	if st.Election != nil && d.Data.Cluster.Status.Master != st.Election.DB {
+		key := st.electedTimelineKey()
+		conds = append(conds, kv.Condition{Key: key, Revision: st.pair(key).Revision})
+	}
 	changed := changedRecords(st.Records, d.Records)
 	for _, name := range cluster.SortedKeys(changed) {
 		ops = append(ops, c.recordOp(name, changed[name]))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -100,7 +101,16 @@ func (c *Client) decode(snapshot kv.Snapshot) *State {
 		st.Strays = nil // no sentinel waits for them
 	}
 	st.dropUnauthorizedSwitchover()
+	if st.Election != nil {
+		pair := st.pair(st.electedTimelineKey())
+		st.PromotionBegun = pair.Key != "" && mayBeCreator(decodeCreators(pair.Value), st.Election.DB)
+	}
 	return st
+}
+
+// electedTimelineKey returns the key in which the DB of st.Election registers before its promotion.
+func (st *State) electedTimelineKey() string {
+	return st.keys.timelinesPrefix(st.Election.ClusterUID) + strconv.FormatUint(st.Election.Timeline+1, 10)
 }
 
 // dropUnauthorizedSwitchover ignores a request that needs an authorization and lacks it. The authorization is a copy of

@@ -28,9 +28,13 @@ type Timelines struct {
 	latest  uint64 // the highest timeline with a record
 }
 
+func (l layout) timelinesPrefix(clusterUID string) string {
+	return l.ExtKey(ExtTimelines+clusterUID) + "/"
+}
+
 // Timelines reads the records of a cluster's timelines.
 func (c *Client) Timelines(ctx context.Context, clusterUID string) (Timelines, error) {
-	t := Timelines{prefix: c.keys.ExtKey(ExtTimelines+clusterUID) + "/", records: map[uint64]kv.Pair{}}
+	t := Timelines{prefix: c.keys.timelinesPrefix(clusterUID), records: map[uint64]kv.Pair{}}
 	snapshot, err := c.backend.List(ctx, t.prefix)
 	if err != nil {
 		return Timelines{}, err
@@ -89,4 +93,10 @@ func decodeCreators(value []byte) cluster.TimelineCreators {
 		return creators
 	}
 	return cluster.TimelineCreators{unknownCreator: ""}
+}
+
+func mayBeCreator(creators cluster.TimelineCreators, dbUID string) bool {
+	_, isListed := creators[dbUID]
+	_, hasUnknown := creators[unknownCreator]
+	return isListed || hasUnknown
 }

@@ -33,6 +33,7 @@ safety_scenarios=(
 	TestCommitsContinueWithoutAStandbyWhileTheCheckpointerIsBusy
 	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
 	TestKeepersDataKeepsItsSynchronousStandbys
+	TestPreviousMasterIsNotReelectedIfSuccessorWasPromoted
 	TestInternalOnly
 	TestLostData
 	TestElectedStandbyFetchesMissingWAL

@@ -3,12 +3,15 @@
 package integration
 
 import (
+	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/tests/lib/harness"
 )
 
@@ -66,19 +69,14 @@ func TestFailedFailover(t *testing.T) {
 	})
 }
 
-// The elected standby fails before clients are routed to it. If another standby could have been
-// synchronous, the previous master is elected again (protocol.md S11).
-func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{
-		Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
-	})
-	c.AwaitSynchronous(waitTimeout)
+// electWithoutPromotion kills the master, and returns the standby that is elected. No standby is promoted until its
+// startup process gets SIGCONT. The cluster has the row 1. beforeElection is called once the standbys have reported.
+func electWithoutPromotion(t *testing.T, c *harness.Cluster, beforeElection func()) (elected *harness.Keeper) {
+	t.Helper()
 	first, standbys := c.Roles()
-	c.Proxies[0].SQL().Query("create table rows as select 1 as id")
-	first.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
+	c.Proxies[0].SQL().Query("create table rows as select 1 as n")
 	c.AwaitCaughtUp(waitTimeout, first, standbys...)
-	for _, k := range standbys { // whichever is elected is never promoted, because its recovery never ends
+	for _, k := range standbys {
 		if pids := k.SignalServer("startup", unix.SIGSTOP); len(pids) != 1 {
 			t.Fatalf("%d startup processes instead of 1", len(pids))
 		}
@@ -90,28 +88,91 @@ func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
 	first.KillBoth()
 	c.AwaitData(waitTimeout, "the master is fenced", (*cluster.ClusterData).IsFenced)
 	c.AwaitHeartbeats(waitTimeout, standbys...)
+	beforeElection()
 	c.Proxies[0].Resume()
 
-	elected := ""
 	c.AwaitData(waitTimeout, "a standby is elected", func(cd *cluster.ClusterData) bool {
-		if m := cd.Master(); m != nil {
-			elected = m.Spec.KeeperUID
+		for _, k := range standbys {
+			if m := cd.Master(); m != nil && m.Spec.KeeperUID == k.UID {
+				elected = k
+			}
 		}
-		return elected != "" && elected != first.UID
+		return elected != nil
 	})
-	for _, k := range standbys {
-		if k.UID == elected {
-			k.Kill()
-			k.StopPostgres()
-		} else {
+	return elected
+}
+
+// forEachPromotionShape runs f on a cluster that elects a master with a synchronous standby, and on one that has none
+// left but needs none.
+func forEachPromotionShape(t *testing.T, f func(t *testing.T, c *harness.Cluster)) {
+	t.Parallel()
+	for keepers, spec := range map[int]harness.Spec{2: nil, 3: {"synchronousReplication": true}} {
+		t.Run(fmt.Sprint(keepers, " keepers"), func(t *testing.T) {
+			t.Parallel()
+			c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: harness.FastSpec(spec)})
+			c.AwaitSynchronous(waitTimeout)
+			f(t, c)
+		})
+	}
+}
+
+// The elected standby fails before its promotion begins, so the previous master has every commit (protocol.md S11).
+func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
+	forEachPromotionShape(t, func(t *testing.T, c *harness.Cluster) {
+		first, standbys := c.Roles()
+		first.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
+		elected := electWithoutPromotion(t, c, func() {
+			if len(standbys) == 1 { // it has no other standby's WAL to wait for, and would register its promotion at once
+				standbys[0].Process.Freeze()
+			}
+		})
+		for _, k := range standbys {
+			if k == elected {
+				k.Kill()
+				k.StopPostgres()
+			} else {
+				k.SignalServer("startup", unix.SIGCONT)
+			}
+		}
+		first.Start()
+		c.AwaitMaster(2*waitTimeout, first)
+		c.AwaitRoute(waitTimeout, first)
+		c.Proxies[0].SQL().AwaitQuery(waitTimeout, insert(2)+" returning n", "2")
+		first.SQL().AwaitQuery(waitTimeout, userSlots, "backup")
+	})
+}
+
+// The elected standby is promoted and commits, as it would for a subscription, but fails before the sentinel has routed
+// clients to it (protocol.md S11).
+func TestPreviousMasterIsNotReelectedIfSuccessorWasPromoted(t *testing.T) {
+	forEachPromotionShape(t, func(t *testing.T, c *harness.Cluster) {
+		first, standbys := c.Roles()
+		elected := electWithoutPromotion(t, c, func() {})
+		c.Sentinels[0].Stop()
+		for _, k := range standbys {
 			k.SignalServer("startup", unix.SIGCONT)
 		}
-	}
-	first.Start()
-	c.AwaitMaster(2*waitTimeout, first)
-	c.AwaitRoute(waitTimeout, first)
-	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "insert into rows values (2) returning id", "2")
-	first.SQL().AwaitQuery(waitTimeout, userSlots, "backup")
+		elected.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+		elected.SQL().Load(insert(2))
+		for _, k := range standbys {
+			k.KillBoth()
+		}
+		if !c.Data().IsFenced() {
+			t.Fatal("clients were routed to the elected standby")
+		}
+
+		first.Start()
+		c.Sentinels[0].Start()
+		c.AwaitProblem(2*waitTimeout, "status", event.AdoptCommand(first.UID))
+		harness.Consistently(t, 5*time.Second, "the previous master is not elected", func() (string, bool) {
+			cd := c.Data()
+			return harness.Summary(cd), cd.Master().Spec.KeeperUID == elected.UID
+		})
+		for _, k := range standbys {
+			k.Start()
+		}
+		c.Proxies[0].SQL().AwaitQuery(2*waitTimeout, allRows, "1,2")
+	})
 }
 
 // Both of two keepers die, one after the other, and the first one returns. Its data lacks what

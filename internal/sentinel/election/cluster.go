@@ -31,6 +31,8 @@ type Input struct {
 	Detector *detector.Detector
 	// Record is the result of ValidRecord.
 	Record *cluster.ElectionRecord
+	// PromotionBegun is that of cluster.View.
+	PromotionBegun bool
 	// Progress has the recorded WAL positions and losses, by DB UID.
 	Progress map[string]cluster.Replayed
 	// Reinit is the pending request to reinitialize a standby, or nil.
@@ -57,6 +59,7 @@ type Cluster struct {
 	Settings *cluster.Settings
 	Timer    detector.Timer
 
+	promotionBegun bool
 	// fencedAt is when the route last changed, which is the time of the fence while the route is empty. The standbys' WAL
 	// receivers should then have ended by receiverDeadline, and every running keeper must have reported by reportDeadline.
 	fencedAt, receiverDeadline, reportDeadline mono.Time
@@ -66,6 +69,7 @@ type Cluster struct {
 func New(in Input) *Cluster {
 	d := in.Detector
 	c := &Cluster{Record: in.Record, Detector: d, Data: d.Data, Settings: &d.Settings, Timer: d.Timer}
+	c.promotionBegun = in.PromotionBegun
 	c.fencedAt = d.State.Route.Since
 	c.receiverDeadline = c.fencedAt.Add(receiverTimeout)
 	c.reportDeadline = c.fencedAt.Add(d.ReportTimeout() + d.State.Store.Delay(detector.ReportCalls))

@@ -26,7 +26,7 @@ func ExplainNoCandidates(c *Cluster) string {
 
 	holders := "its synchronous standbys hold"
 	uids := append(slices.Clone(c.Master.DB.Spec.SynchronousStandbys), c.Master.UID)
-	if c.masterNeverRouted() {
+	if c.masterNeverPromoted() {
 		holders = "it and the master before it hold"
 		uids = []string{c.Master.UID, c.Record.Previous}
 	}

@@ -69,10 +69,8 @@ func (c *Cluster) masterEnd(m *Member) (end wal.LSN, known bool) {
 		return c.Master.Position, true
 	}
 
-	// Keepers of 0.17 neither grant leases nor read the master's position, so the last report counts with them too. A
-	// current keeper whose info has expired also appears as MayBeLegacy, but the cluster data still has its peer port.
-	masterIsLegacy := c.Master.MayBeLegacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero()
-	if m.MayBeLegacy || masterIsLegacy {
+	// Keepers of 0.17 neither grant leases nor read the master's position, so the last report counts with them too.
+	if m.MayBeLegacy || c.masterIsLegacy() {
 		return c.Master.Position, true
 	}
 
@@ -123,4 +121,10 @@ func (c *Cluster) serviceEnd() (end wal.LSN, final bool) {
 func awaitsServiceEnd(c *Cluster, best *Member) bool {
 	end, final := c.serviceEnd()
 	return end != 0 && !final && c.lagsBehind(best, c.Master.Position)
+}
+
+// masterIsLegacy reports whether the master's keeper runs 0.17. A current keeper whose info has expired also appears as
+// MayBeLegacy, but the cluster data still has its peer port.
+func (c *Cluster) masterIsLegacy() bool {
+	return c.Master.MayBeLegacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero()
 }

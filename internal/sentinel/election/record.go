@@ -50,11 +50,11 @@ func (c *Cluster) awaitsFirstStandbys() bool {
 	})
 }
 
-// isRestorablePreviousMaster reports whether the member is the previous master, and can be elected again. No client has
-// reached its successor, so the member still has every acknowledged commit. Its WAL beyond the start of the successor's
+// isRestorablePreviousMaster reports whether the member is the previous master, and can be elected again. Its successor
+// was never promoted, so the member still has every acknowledged commit. Its WAL beyond the start of the successor's
 // timeline then doesn't count as divergent.
 func (c *Cluster) isRestorablePreviousMaster(m *Member) bool {
-	if !c.masterNeverRouted() || m.UID != c.Record.Previous {
+	if !c.masterNeverPromoted() || m.UID != c.Record.Previous {
 		return false
 	}
 	return m.Timeline == c.Record.Timeline && m.ReportedSinceFence && !m.NeedsResync
@@ -66,7 +66,7 @@ func (c *Cluster) isRestorablePreviousMaster(m *Member) bool {
 // That master has acknowledged nothing itself. If its position at the election was final, it has confirmed no commit
 // beyond that position either, so any standby that has reached it has every acknowledged commit.
 func (c *Cluster) hasWALOfUnpromotableMaster(m *Member) bool {
-	if !c.masterNeverRouted() || !c.Record.PositionFinal {
+	if !c.masterNeverPromoted() || !c.Record.PositionFinal {
 		return false
 	}
 	unpromotable := c.MasterLostCommits() || c.Detector.Diagnose(c.Master.DB) == detector.StartFailed
@@ -74,11 +74,17 @@ func (c *Cluster) hasWALOfUnpromotableMaster(m *Member) bool {
 	return unpromotable && hasWAL && m.IsStandby && m.ReportedSinceFence
 }
 
-// masterNeverRouted reports whether no client can have reached the master since its election. If so, c.Record is not
-// nil. Like 0.17, it returns false for an election without synchronous standbys.
-func (c *Cluster) masterNeverRouted() bool {
+// masterNeverPromoted reports whether the master provably has not begun its promotion since its election, and so has
+// acknowledged nothing. If so, c.Record is not nil. The absence of a route proves less, because subscriptions,
+// background jobs and direct clients commit as soon as the promotion ends.
+func (c *Cluster) masterNeverPromoted() bool {
 	r := c.Record
-	if r == nil || len(r.SynchronousStandbys) == 0 {
+	if r == nil || c.promotionBegun || c.masterIsLegacy() { // a keeper of 0.17 promotes without registering
+		return false
+	}
+	// Like 0.17, the cluster waits for a master that was elected without the standbys that its spec requires.
+	mayLackStandbys := c.Synchronous() && c.Settings.MinSynchronousStandbys == 0
+	if len(r.SynchronousStandbys) == 0 && !mayLackStandbys {
 		return false
 	}
 

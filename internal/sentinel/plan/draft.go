@@ -64,10 +64,11 @@ func newDraft(in Input, state detector.State) *draft {
 // removes a DB, or changes the master, makes the snapshot stale.
 func (d *draft) members() *election.Cluster {
 	return election.New(election.Input{
-		Detector: d.detector,
-		Record:   d.electionRecord(),
-		Progress: d.wal.dbs,
-		Reinit:   pendingReinit(d),
+		Detector:       d.detector,
+		Record:         d.electionRecord(),
+		PromotionBegun: d.in.PromotionBegun,
+		Progress:       d.wal.dbs,
+		Reinit:         pendingReinit(d),
 	})
 }
 
