@@ -266,7 +266,7 @@ var statusProblems = []Definition{
 	},
 	{
 		Name: "SlotWithoutFailover", Code: "slot-without-failover", Class: ClassProblem, Severity: Warning,
-		Text:    "a logical slot is not copied to the standbys, because its consumer has been connected since its creation",
+		Text:    "a logical slot is not copied to the standbys, because its consumer keeps the keeper from setting failover",
 		Message: "The logical slot {slot} lacks the option failover, so a change of master would lose it.",
 		Params:  []string{"slot"},
 	},

@@ -1,9 +1,22 @@
 package postgresql
 
-import "regexp"
+import (
+	"errors"
+	"regexp"
+)
 
 // SlotSyncMajor is the first version whose standbys synchronize logical slots.
 const SlotSyncMajor = 17
+
+// ErrSlotBusy means that a slot is in use, and that nothing was done to it.
+var ErrSlotBusy = errors.New("the slot is in use")
+
+// AllowsLogicalSlots reports whether an instance of that major version and wal_level can have logical slots. PostgreSQL
+// 19 turns logical decoding on with the first one (EnsureLogicalDecodingEnabled in logicalctl.c).
+func AllowsLogicalSlots(major int, walLevel string) bool {
+	const onDemandMajor = 19
+	return walLevel == "logical" || major >= onDemandMajor
+}
 
 // tableSyncSlot matches the slots with which a subscription copies a table (ReplicationSlotNameForTablesync in
 // tablesync.c).

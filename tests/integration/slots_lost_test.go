@@ -196,8 +196,8 @@ func awaitCopies(t *testing.T, master *harness.Keeper, count string, standbys ..
 	}
 }
 
-// The standbys send feedback only while there is a logical slot. The keeper sets failover on a slot as soon as it is
-// inactive, and doesn't terminate its consumer for that.
+// The standbys send feedback only while there is a logical slot. The keeper disconnects a consumer once, to set
+// failover on its slot.
 func TestSlotSynchronizationFollowsTheSlots(t *testing.T) {
 	t.Parallel()
 	if harness.MajorVersion(t) < 17 {
@@ -228,21 +228,22 @@ func TestSlotSynchronizationFollowsTheSlots(t *testing.T) {
 
 	master.Process.Freeze() // the keeper could otherwise find the slot before its consumer has acquired it
 	consume()
-	master.Process.Resume()
 	const sender = "select active_pid, failover from pg_replication_slots where slot_name = 'orders'"
-	before := master.SQL().Query(sender)
-	c.AwaitProblem(waitTimeout, "status", "slot orders lacks the option failover")
-	standby.SQL().AwaitQuery(waitTimeout, "show hot_standby_feedback", "on")
-	c.WantCtl(1, "logical replication slots: orders", "switchover", "--yes")
-	if got := master.SQL().Query(sender); got != before {
-		t.Errorf("the slot has the sender and option %s, want %s", got, before)
+	if got := master.SQL().Query(sender); !strings.HasSuffix(got, "|false") {
+		t.Fatalf("the slot has the sender and option %s before the keeper has seen it", got)
 	}
+	master.Process.Resume()
+	master.SQL().AwaitQuery(waitTimeout, "select failover from pg_replication_slots where slot_name = 'orders'", "true")
+	standby.SQL().AwaitQuery(waitTimeout, "show hot_standby_feedback", "on")
 
 	stopConsumer()
-	master.SQL().AwaitQuery(waitTimeout, sender, "|true")
 	consume()
+	connected := master.SQL().Query(sender)
 	c.AwaitResolved(waitTimeout, "status", event.SlotWithoutFailover)
 	awaitCopies(t, master, "1", standby)
+	if got := master.SQL().Query(sender); got != connected {
+		t.Errorf("the slot has the sender and option %s, want %s", got, connected)
+	}
 
 	stopConsumer()
 	master.SQL().Query("select pg_drop_replication_slot('orders')")

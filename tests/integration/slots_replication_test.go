@@ -113,6 +113,40 @@ func testLogicalSlots(t *testing.T, v variant) {
 	}
 }
 
+// A subscriber with its defaults is always connected, and its slot has no option failover. PostgreSQL 19 needs no
+// wal_level for it.
+func TestOrdinarySubscriberSurvivesAFailover(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 17 {
+		// Job pg17 runs this.
+		t.Skip("slots are synchronized from PostgreSQL 17 on")
+	}
+	parameters := harness.Parameters(nil)
+	if harness.MajorVersion(t) < 19 {
+		parameters["wal_level"] = "logical"
+	}
+	spec := harness.FastSpec(harness.Spec{"pgParameters": parameters})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
+	awaitSuccessor(t, c)
+	master, standby := pair(c)
+	publisher, subscriber := c.Proxies[0].SQL(), harness.Start(t, harness.Options{Keepers: 1}).Keepers[0].SQL()
+	publisher.Query("create table rows as select 1 as n; create publication p for table rows")
+	subscriber.Query("create table rows (n int)")
+
+	master.Process.Freeze() // the keeper could otherwise find the slot before its consumer has acquired it
+	subscriber.Query("create subscription app connection $$" + publisher.ConnInfo() + "$$ publication p")
+	publisher.AwaitQuery(waitTimeout, "select active, failover from pg_replication_slots where slot_name = 'app'", "true|false")
+	master.Process.Resume()
+
+	awaitCopies(t, master, "1", standby)
+	c.AwaitResolved(waitTimeout, "status", event.SlotNotSynced)
+	awaitSuccessor(t, c)
+	master.KillBoth()
+	c.AwaitRoute(waitTimeout, standby)
+	publisher.Load(insert(2))
+	subscriber.AwaitQuery(waitTimeout, allRows, "1,2")
+}
+
 // While a subscriber is stopped, the first master can't make a copy of its slot. The other two keepers then take over
 // from each other, and the subscriber gets every row after rolling restarts.
 func TestSubscriberKeepsItsSlotThroughRollingRestarts(t *testing.T) {

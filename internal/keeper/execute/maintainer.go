@@ -82,7 +82,8 @@ func (m *maintainer) enableSlotFailover(ctx context.Context, names []string) {
 	for _, name := range names {
 		if err := m.sql.EnableSlotFailover(ctx, name); err == nil {
 			m.transitions.Logger.Info("set failover on a logical slot", zap.String("slot", name))
-		} else if ctx.Err() == nil {
+		} else if ctx.Err() == nil && !errors.Is(err, postgresql.ErrSlotBusy) {
+			m.memory.apply(reconcile.SlotFailoverNotSet(name))
 			m.transitions.LogTransition("failover of slot "+name, "fails", zap.WarnLevel,
 				"cannot set failover on a logical slot, retrying", zap.String("slot", name), zap.Error(err))
 		}

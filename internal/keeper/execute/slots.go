@@ -82,7 +82,8 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View, o postgre
 func (e *Executor) ListLogicalSlots(ctx context.Context) {
 	const timeout = 500 * time.Millisecond // a failover may be waiting for that info
 	observed := e.loop.monitor.Observation()
-	if !observed.Queried || !observed.Primary || observed.FileParameters["wal_level"] == "replica" {
+	mayHaveSlots := postgresql.AllowsLogicalSlots(observed.MajorVersion, observed.FileParameters["wal_level"])
+	if !observed.Queried || !observed.Primary || !mayHaveSlots {
 		return
 	}
 

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"maps"
 	"slices"
 
 	"stolon/internal/cluster"
@@ -115,17 +116,33 @@ func changeStandbySlots(in Input, db *cluster.DB) ChangeSlots {
 	return step
 }
 
-// SlotsToMakeFailover returns the primary's logical slots on which the keeper sets the option failover now. It can do
-// so only while a slot is inactive. It never terminates a consumer for that, because a subscription with
-// disable_on_error would stop.
+// maxSlotDisconnections limits the attempts to set the option failover that disconnect a consumer and then fail.
+const maxSlotDisconnections = 3
+
+// SlotsToMakeFailover returns the primary's logical slots on which the keeper sets the option failover now. That
+// disconnects the consumer of an active slot, which is worth it only if a standby can copy the slot.
 func SlotsToMakeFailover(in Input) []string {
+	if !SynchronizesSlots(in.Data, in.Observed) {
+		return nil
+	}
 	var names []string
 	for _, slot := range in.Observed.Slots {
-		if slot.LacksFailover() && !slot.Active && SynchronizesSlots(in.Data, in.Observed) {
+		mayDisconnect := len(in.Data.DBs) > 1 && in.State.Maintenance.SlotFailures[slot.Name] < maxSlotDisconnections
+		if slot.LacksFailover() && (!slot.Active || mayDisconnect) {
 			names = append(names, slot.Name)
 		}
 	}
 	return names
+}
+
+// SlotFailoverNotSet means that an attempt to set the option failover has failed.
+func SlotFailoverNotSet(name string) Result {
+	return func(s *State) {
+		failures := map[string]int{}
+		maps.Copy(failures, s.Maintenance.SlotFailures)
+		failures[name]++
+		s.Maintenance.SlotFailures = failures
+	}
 }
 
 // SynchronizesSlots reports whether the instance is a primary whose logical slots should all be copied to its standbys.

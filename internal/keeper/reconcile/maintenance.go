@@ -38,6 +38,8 @@ type Maintenance struct {
 	Attempted taskSet
 	// PasswordsVersion is the Process.PasswordsVersion that the roles have.
 	PasswordsVersion int
+	// SlotFailures counts the failed attempts of EnableSlotFailover, by the name of the slot.
+	SlotFailures map[string]int
 	// OldDataChecked reports that all redundant directories have been removed since the last resync.
 	OldDataChecked bool
 	// PasswordError and CertificateError are published. Each is "" unless its task is due and has failed.

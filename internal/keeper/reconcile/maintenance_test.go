@@ -1,8 +1,12 @@
 package reconcile
 
 import (
+	"reflect"
 	"slices"
 	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 )
 
 func maintains(task MaintenanceTask) matcher {
@@ -47,10 +51,10 @@ func TestFailingMaintenanceIsAttemptedOncePerPass(t *testing.T) {
 func TestMaintenanceErrorsEndWhenTheTaskIsNoLongerDue(t *testing.T) {
 	failed := applyAll(State{}, PasswordsNotSet("denied"), CertificatesChecked("expired"))
 	due := master(func(in *Input) { changePasswords(in); enableTLS(in) })
-	if got := Apply(failed, Settled(due, Done{})).Maintenance; got != failed.Maintenance {
+	if got := Apply(failed, Settled(due, Done{})).Maintenance; !reflect.DeepEqual(got, failed.Maintenance) {
 		t.Errorf("while the tasks are due: got %+v, want %+v", got, failed.Maintenance)
 	}
-	if got := Apply(failed, Settled(standbyInput(), Done{})).Maintenance; got != (Maintenance{}) {
+	if got := Apply(failed, Settled(standbyInput(), Done{})).Maintenance; !reflect.DeepEqual(got, Maintenance{}) {
 		t.Errorf("on a standby without TLS: got %+v, want no errors", got)
 	}
 }
@@ -62,4 +66,28 @@ func TestMaintenanceThatBecomesDueDuringAPassIsNotPostponed(t *testing.T) {
 	if step := Next(in); !maintains(SetPasswords).matches(step) {
 		t.Errorf("got %#v, want the passwords to be set", step)
 	}
+}
+
+func TestConsumerIsDisconnectedOnlyForAStandbyAndOnlyAFewTimes(t *testing.T) {
+	in := master(func(in *Input) {
+		in.Data.Cluster.Spec.SyncLogicalSlots = new(true)
+		in.Observed.MajorVersion = postgresql.SlotSyncMajor
+		in.Observed.Slots = []postgresql.Slot{{Name: "active", Logical: true, Active: true}, {Name: "idle", Logical: true}}
+	})
+	want := func(when string, names ...string) {
+		t.Helper()
+		if got := SlotsToMakeFailover(in); !slices.Equal(got, names) {
+			t.Errorf("%s: got %v, want %v", when, got, names)
+		}
+	}
+	own := in.DB()
+	in.Data.DBs = map[string]*cluster.DB{own.UID: own}
+	want("without a standby", "idle")
+
+	in.Data.DBs["other"] = &cluster.DB{}
+	for range maxSlotDisconnections {
+		want("with a standby", "active", "idle")
+		in.State = applyAll(in.State, SlotFailoverNotSet("active"), SlotFailoverNotSet("idle"))
+	}
+	want("after the failures", "idle")
 }

@@ -18,7 +18,7 @@ const syncSlots = "sync_replication_slots"
 // syncsSlots reports whether logical slots are synchronized to the standbys as soon as there are any. The settings for
 // the standbys' logins don't wait for a slot, because a change of primary_conninfo interrupts the replication.
 func (r Renderer) syncsSlots() bool {
-	isLogical := r.settings().PGParameters["wal_level"] == "logical"
+	isLogical := postgresql.AllowsLogicalSlots(r.Instance.MajorVersion, r.settings().PGParameters["wal_level"])
 	return r.settings().SyncLogicalSlots && r.Instance.MajorVersion >= postgresql.SlotSyncMajor && isLogical
 }
 
