@@ -34,6 +34,8 @@ type specChange struct {
 	before, after *cluster.Spec
 }
 
+func (c specChange) isEmpty() bool { return len(c.before.Settings().Changes(c.after.Settings())) == 0 }
+
 // concernsPostgres reports whether the change has values that only PostgreSQL can check.
 func (c specChange) concernsPostgres() bool {
 	after := c.after.Settings()
@@ -69,7 +71,7 @@ func checkRollout(e *env, c specChange, strict bool) error {
 	}
 
 	outcome := "the cluster spec has changed"
-	if len(c.before.Settings().Changes(settings)) == 0 {
+	if c.isEmpty() {
 		outcome = "the cluster spec already had these settings"
 	}
 	switch {
@@ -137,6 +139,7 @@ type rollout struct {
 	pending      bool     // some keepers have not applied them yet
 	problems     []string // about all values of the new spec that PostgreSQL has rejected
 	rejected     []string // the settings among those that the change has set
+	hasObjection bool     // a keeper reports a problem with some setting, whoever has set it
 	needsRestart []string // keepers whose PostgreSQL must be restarted, in that order
 }
 
@@ -165,6 +168,7 @@ func rolloutOf(st *store.State, c specChange) rollout {
 		}
 
 		for _, p := range info.Problems {
+			r.hasObjection = r.hasObjection || p.Setting != ""
 			isOfChange := !sameValue(p.Setting, before, after) && sameValue(p.Setting, applied, after)
 			if isOfChange || (p.Code == event.RefusedSetting && hasNewSpec) {
 				r.problems = appendOnce(r.problems, p.String())

@@ -1,9 +1,11 @@
 package ctl
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -87,11 +89,43 @@ func (o *updateOptions) run(e *env, args []string) error {
 	}
 
 	reportSpecChange(e, change.before.Settings(), change.after.Settings())
+	if change.isEmpty() && !o.noWait {
+		if err := o.awaitEarlierUpdate(e, change, input.JSON); err != nil {
+			return err
+		}
+	}
 	if o.strict || (!o.noWait && change.concernsPostgres()) {
 		return checkRollout(e, change, o.strict)
 	}
 	if !after.AutomaticPgRestart {
 		e.notef("%s", describeRestarts(e, cd, updated.Cluster.Spec))
+	}
+	return nil
+}
+
+// awaitEarlierUpdate is for an input whose values the spec already has. They may be those of another command that is
+// about to take them back, so it waits for the keepers' reports, and fails if the values are gone.
+func (o *updateOptions) awaitEarlierUpdate(e *env, c specChange, input []byte) error {
+	var deadline time.Time
+	if awaitRollout(e, c, false).hasObjection {
+		deadline = time.Now().Add(rolloutTimeout) // the other command needs a moment to react
+	}
+	for range pollWithBackoff(context.Background(), rolloutPollInterval, time.Second) {
+		cd, err := e.readDataWithFullSpec()
+		if err != nil {
+			return err
+		}
+		wanted, _, err := applySpecInput(input, cd.Cluster.Spec, o.patch)
+		if err != nil {
+			return err
+		}
+		if gone := cd.Cluster.Spec.Settings().Changes(wanted.Settings()); len(gone) > 0 {
+			return fmt.Errorf("another command has meanwhile changed the cluster spec, or restored the previous one, so "+
+				"this is not in force: %s; repeat the command", cluster.Printable(strings.Join(gone, ", ")))
+		}
+		if time.Now().After(deadline) {
+			break
+		}
 	}
 	return nil
 }

@@ -44,6 +44,25 @@ func TestNewClusterIsSynchronousWithAnyNumberOfKeepers(t *testing.T) {
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
+// The second command finds its values in the spec, but they are those of the first, which takes them back.
+func TestUpdateFailsIfAnOverlappingOneIsRolledBack(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"})})
+	c.Keepers[0].Process.Freeze()
+	first := c.StartCtl("update", "--patch", `{"pgParameters":{"work_mem":"7MB","lock_timeout":"long"}}`)
+	first.AwaitLog(waitTimeout, 0, "changed the cluster spec")
+	second := c.StartCtl("update", "--patch", `{"pgParameters":{"work_mem":"7MB"}}`)
+	second.AwaitLog(waitTimeout, 0, "no setting of the cluster spec has changed")
+	c.Keepers[0].Process.Resume()
+
+	if code := first.AwaitExit(waitTimeout); code != 1 || !first.Logged(0, "the previous spec was restored") {
+		t.Fatalf("the first command exits with %d: %s", code, first.Log())
+	}
+	if code := second.AwaitExit(waitTimeout); code != 1 || !second.Logged(0, "work_mem") {
+		t.Errorf("the second command exits with %d: %s", code, second.Log())
+	}
+}
+
 func TestMistakenUpdateLeavesTheClusterAsItWas(t *testing.T) {
 	t.Parallel()
 	const rule = "host all app 127.0.0.0/8 md5"
