@@ -24,6 +24,11 @@ func (s Settings) ArchiveMode() string {
 	}
 }
 
+// LacksArchiveCommand reports whether pgParameters turn archiving on, but name neither a command nor a library.
+func (s Settings) LacksArchiveCommand() bool {
+	return s.ArchiveMode() != "" && s.PGParameters["archive_command"] == "" && s.PGParameters["archive_library"] == ""
+}
+
 // ArchiveOff returns a warning if the cluster was created from another cluster's data and its spec
 // doesn't set archive_mode; otherwise "". Such a cluster doesn't archive, because the settings in its
 // data refer to the other cluster's archive.

@@ -40,8 +40,6 @@ type Checkup struct {
 	// Settings are the effective values of CheckupSettings, by name.
 	Settings map[string]string `json:"settings,omitempty"`
 	Sizes
-	// NoArchiving reports that archiving is on but has no command.
-	NoArchiving bool `json:"noArchiving,omitempty"`
 	// CommitGuard reports that the instance runs with the commit guard. It remains while the instance is down.
 	CommitGuard bool `json:"commitGuard,omitempty"`
 	// CommitGuardObstacle says why a restart would not give the instance the commit guard. It may end with a remedy.

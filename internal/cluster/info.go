@@ -104,6 +104,9 @@ type KeeperInfo struct {
 	Archive ArchiveStatus `json:"archive,omitzero"`
 	// Foreign describes the keeper's data if it belongs to another cluster.
 	Foreign *ForeignData `json:"foreign,omitempty"`
+	// ImportedData reports that the keeper has data of a cluster that was created by a restore or an adoption, and has
+	// been in use (protocol.md K30).
+	ImportedData bool `json:"importedData,omitempty"`
 	// DataEnd is nil while the instance is healthy or the master, and if the end is unknown. It is informational.
 	DataEnd *DataEnd `json:"dataEnd,omitempty"`
 	// LostDB is the UID of the keeper's DB if the DB's volume is mounted, but empty. Only a keeper on Kubernetes sets

@@ -97,3 +97,6 @@ func (s *Spec) hasParameter(wanted string) bool {
 	}
 	return false
 }
+
+// ImportsData reports whether the spec creates a cluster by a restore or an adoption. s may be nil.
+func (s *Spec) ImportsData() bool { return s != nil && s.InitMode != nil && *s.InitMode != InitNew }

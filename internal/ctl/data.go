@@ -34,7 +34,8 @@ func (e *env) noDataError() error {
 		scopeFlag = "--kube-namespace"
 	}
 	return &unusableError{fmt.Errorf(`nil cluster data: <nil>; cluster %q has no cluster data in this store, `+
-		`check --cluster-name and %s or run "stolonctl init"`, e.flags.ClusterName, scopeFlag)}
+		`check --cluster-name and %s. If the store has lost it, restore your newest copy with %q. `+
+		`Only for a new cluster, run "stolonctl init"`, e.flags.ClusterName, scopeFlag, event.RestoreDataCommand)}
 }
 
 // checkUsable returns nil if the cluster data is valid, and otherwise what is wrong and how to repair it.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -41,7 +42,8 @@ func newInitCommand(e *env) *cobra.Command {
 	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec, "-" for standard input`)
 	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the given fields into the present cluster's spec (RFC 7386)")
 	flags.BoolVar(&o.ifNotExists, "if-not-exists", false, "change nothing, and succeed, if the store has a cluster")
-	flags.BoolVar(&o.replace, "replace", false, "without a terminal, allow initMode new to replace an existing cluster")
+	flags.BoolVar(&o.replace, "replace", false,
+		"without a terminal, allow initMode new, or a repeated restore or adoption, to replace an existing cluster")
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	return cmd
 }
@@ -86,13 +88,44 @@ func (o *initOptions) run(e *env, args []string) error {
 	})
 }
 
-// checkReplacement keeps a job that is run again from replacing the cluster with an empty one.
-func (o *initOptions) checkReplacement(e *env, old existingData, spec *cluster.Spec) error {
-	if !old.hasCluster() || *spec.InitMode != cluster.InitNew || o.replace || e.isInteractive() {
+// checkReplacement keeps a job that is run again from replacing the cluster with an empty one, or with the data that it
+// began with.
+func (o *initOptions) checkReplacement(e *env, old existingData, spec *cluster.Spec, hasImportedData bool) error {
+	if o.replace || e.isInteractive() {
 		return nil
 	}
-	return fmt.Errorf("%s exists already; nothing was changed. To keep it and succeed, add --if-not-exists. "+
-		"To replace it with an EMPTY cluster, add --replace", e.describeCluster(old.data))
+	if old.hasCluster() && !spec.ImportsData() {
+		return fmt.Errorf("%s exists already; nothing was changed. To keep it and succeed, add --if-not-exists. "+
+			"To replace it with an EMPTY cluster, add --replace", e.describeCluster(old.data))
+	}
+	if o.patch || !spec.ImportsData() {
+		return nil
+	}
+
+	const consequence = "A repetition can LOSE EVERYTHING that was written since; to accept that, add --replace"
+	if !old.hasCluster() && hasImportedData {
+		return fmt.Errorf("the store has no cluster, but keepers have the data of one that was restored or adopted; "+
+			"nothing was changed. If the store has lost that cluster, restore your newest copy with %q. %s",
+			event.RestoreDataCommand, consequence)
+	}
+	// An attempt that has not finished may be repeated, unless it is itself a repetition.
+	if old.data.HasSpec() && hasSameSource(spec, old.data.Cluster.Spec) &&
+		(hasImportedData || old.data.Cluster.Status.Phase != cluster.Initializing) {
+		return fmt.Errorf("%s was created from the same data; nothing was changed. To keep it and succeed, add "+
+			"--if-not-exists. %s", e.describeCluster(old.data), consequence)
+	}
+	return nil
+}
+
+// hasSameSource reports whether two specs create their clusters from the same backup, or from the same keeper's data.
+func hasSameSource(a, b *cluster.Spec) bool {
+	if !a.ImportsData() || !b.ImportsData() || *a.InitMode != *b.InitMode {
+		return false
+	}
+	if *a.InitMode == cluster.InitPITR {
+		return reflect.DeepEqual(a.PITRConfig, b.PITRConfig)
+	}
+	return reflect.DeepEqual(a.ExistingConfig, b.ExistingConfig)
 }
 
 // create writes the new cluster. It doesn't wait until the keepers have initialized it.
@@ -235,7 +268,8 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 	if err := cmp.Or(cluster.CheckNearMisses(input.JSON), levelErr, sizeErr); err != nil {
 		return nil, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
 	}
-	if err := o.checkReplacement(e, old, spec); err != nil {
+	isImported := func(k cluster.KeeperInfo) bool { return k.ImportedData }
+	if err := o.checkReplacement(e, old, spec, keepersWhere(state.Keepers, isImported) != ""); err != nil {
 		return nil, err
 	}
 

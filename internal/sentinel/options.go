@@ -16,7 +16,8 @@ import (
 // Options configures a Sentinel. All values are parsed already.
 type Options struct {
 	UID string // 8 lower-case hexadecimal digits, random at each start
-	// InitialSpec, if not nil, creates a cluster if the store has no cluster data.
+	// InitialSpec, if not nil, creates a cluster if the store has no cluster data. One that restores or adopts data
+	// applies only until the sentinel has seen an initialized cluster.
 	InitialSpec *cluster.Spec
 
 	Program cluster.Program // published in the sentinel's info

@@ -143,6 +143,10 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 	for _, key := range cluster.SortedKeys(st.Undecodable) {
 		s.log.Debug("ignoring an undecodable key", zap.String("key", key), zap.Error(st.Undecodable[key]))
 	}
+	// An empty store would now be a lost one, and a keeper with an empty disk could restore the old backup again.
+	if s.opts.InitialSpec.ImportsData() && st.Data.Cluster.Status.Phase == cluster.Normal {
+		s.opts.InitialSpec = nil
+	}
 	s.metrics.recordPaused(st.Pause != nil)
 	s.clocks = s.clocks.observe(st, s.opts.Wall())
 	s.evidence.Observe(st.View, s.opts.Clock(), linearizable)
@@ -223,7 +227,10 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 		s.eventLog.waiting([]event.Event{{
 			Level:   event.Info,
 			Message: "no cluster data available, waiting for it to appear", // as in 0.17
-			Remedy:  []event.Action{{Do: "create a cluster", Command: "stolonctl init"}},
+			Remedy: []event.Action{
+				{Do: "if the store has lost the cluster, restore a copy", Command: event.RestoreDataCommand},
+				{Do: "create a cluster", Command: "stolonctl init"},
+			},
 		}})
 		return nil
 	}

@@ -42,13 +42,8 @@ func checkDiskSpace(f Facts) []event.Problem {
 func checkArchiving(f Facts) []event.Problem {
 	settings := f.settings()
 	chosen := cluster.IsOff(settings.PGParameters["archive_mode"])
-	switch c := f.checkup(f.Status.Master); {
-	case c.Settings["archive_mode"] == "off" && !chosen && settings.Role == cluster.RoleMaster:
+	if f.checkup(f.Status.Master).Settings["archive_mode"] == "off" && !chosen && settings.Role == cluster.RoleMaster {
 		return []event.Problem{event.NoArchive.Problem()}
-	case c.NoArchiving:
-		const text = "archive_mode is on, but archive_command is empty. The master keeps all its WAL until its disk is full."
-		fix := event.Action{Do: "set archive_command in pgParameters, or archive_mode to off"}
-		return []event.Problem{event.NewProblem(event.NotArchiving, text, fix)}
 	}
 	return nil
 }

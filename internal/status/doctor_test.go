@@ -283,9 +283,6 @@ func TestFindings(t *testing.T) {
 			f.Data.Cluster.Spec.PGParameters = chosen
 			maps.Copy(f.Keepers["keeper0"].Checkup.Settings, chosen)
 		}, 0, "", ""},
-		{"no archive_command", func(f *facts) {
-			f.Keepers["keeper0"].Checkup.NoArchiving = true
-		}, event.Warning, "not-archiving", ""},
 		{"a read-only database", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.ReadOnlyDatabases = []string{"shop"}
 		}, event.Warning, "read-only-database", "these databases: shop"},

@@ -126,6 +126,12 @@ func specProblems(b *builder) []event.Problem {
 		accept := setParameter(spec, "run without an archive", "archive_mode", "off")
 		problems = append(problems, event.NewProblem(event.NotArchiving, s.ArchiveOff(), accept))
 	}
+	// While the cluster initializes, the command may still come from its data.
+	if spec.Settings().LacksArchiveCommand() && b.Data.Cluster.Status.Phase == cluster.Normal {
+		const text = "WAL is not archived, because archive_command is empty. The master keeps it all until its disk is full."
+		fix := event.Action{Do: "set archive_command in pgParameters, or archive_mode to off"}
+		problems = append(problems, event.NewProblem(event.NotArchiving, text, fix))
+	}
 	if dropped := b.Data.Clone().Cluster.RestoreExtensions(b.SpecExtensions); len(dropped) > 0 {
 		why := "a program of 0.17 has removed " + commaList(dropped) +
 			". It applies again once a sentinel of this version leads"

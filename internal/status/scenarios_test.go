@@ -383,6 +383,9 @@ var scenarios = []struct {
 			})
 		}
 	}},
+	{"empty_archive_command", status.Impaired, func(s *fixture) {
+		s.Data.Cluster.Spec.PGParameters = map[string]string{"archive_mode": "on", "archive_command": ""}
+	}},
 	{"commit_guard_obstacle", status.Healthy, func(s *fixture) {
 		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
 			k.Checkup = &cluster.Checkup{

@@ -33,8 +33,9 @@ var retired = map[string]string{
 	"localstate/restored/aside": "migrate1To2 converts it",
 	"localstate/restored/data":  "migrate1To2 converts it",
 
-	"localstate/lastGood/hasHBA": "lastGood/hba says the same",
-	"ext/elections":              "format 1 copied an election's input there, only for support bundles",
+	"localstate/lastGood/hasHBA":  "lastGood/hba says the same",
+	"keepers/checkup/noArchiving": "status concludes that from the cluster spec",
+	"ext/elections":               "format 1 copied an election's input there, only for support bundles",
 }
 
 func isRetired(field string) bool {

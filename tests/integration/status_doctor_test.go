@@ -82,7 +82,7 @@ func TestCheckup(t *testing.T) {
 	c, err := n.client.Checkup(short(t), true)
 	if err != nil || c.Settings["max_connections"] != "37" || c.Settings["data_checksums"] != "on" ||
 		len(c.Settings) != len(cluster.CheckupSettings()) ||
-		!c.NoArchiving || c.DataSize < 1e6 ||
+		c.DataSize < 1e6 ||
 		c.MD5Passwords != 1 {
 		t.Errorf("found %+v, %v", c, err)
 	}
@@ -103,8 +103,8 @@ func TestCheckup(t *testing.T) {
 		s, err := n.client.Sample(short(t))
 		return "", err == nil && s.ArchivingFails && s.Unarchived > 0 && s.ArchiveWait > 0
 	})
-	if c, err = n.client.Checkup(short(t), false); err != nil || c.NoArchiving || c.DataSize != 0 {
-		t.Errorf("with an archive_command it found %+v, %v", c, err)
+	if c, err = n.client.Checkup(short(t), false); err != nil || c.DataSize != 0 {
+		t.Errorf("without the size it found %+v, %v", c, err)
 	}
 }
 

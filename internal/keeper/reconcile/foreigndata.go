@@ -46,9 +46,10 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 		return overInit, true
 	case cluster.InitExisting, cluster.InitPITR:
 		// As in 0.17, these modes are meant for another cluster's data, so they need no permission. There are two
-		// exceptions. The sentinel in a pod keeps its initial spec, so it would repeat the restore if the store lost its
-		// contents. And if the data is this cluster's own, the store was restored from the time of its initialization.
-		mayBeRepeated := db.Spec.InitMode == cluster.InitPITR && in.Process.InPod
+		// exceptions. A sentinel that keeps its initial spec, as in a pod, would repeat its restore or adoption if the store
+		// lost its contents. And if the data is this cluster's own, the store was restored from the time of its
+		// initialization.
+		mayBeRepeated := in.Stored.Origin.Imported || (db.Spec.InitMode == cluster.InitPITR && in.Process.InPod)
 		isOwnData := in.Stored.Origin.ClusterUID == clusterUID
 		return overInit, mayBeRepeated || isOwnData
 	case cluster.InitResync:

@@ -43,6 +43,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		ServingProxies:        r.opts.ServingProxies(),
 		ServiceEnd:            r.opts.ServiceEnd(),
 		Foreign:               r.foreignData(s, in),
+		ImportedData:          s.Stored.Origin.Imported && s.Instance.Initialized,
 		DataEnd:               r.dataEnd(s, in.Now),
 
 		Stopping:     s.Shutdown.Stopping,
@@ -262,11 +263,17 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	}
 
 	var desired map[string]string
+	inEffect := sample.FileParameters
 	if db := s.Cluster.DB(); db != nil {
 		desired = conf.DesiredParameters(db, s.Stored.DB.InitParametersOf(db.UID))
 		st.Reverted = len(s.State.LastGood.Reverted(db)) > 0
+		// The sentinel is about to copy the report into the cluster spec. The files have values of the keeper's own, such
+		// as the empty archive_command of a promotion.
+		if db.Spec.IncludePreviousConfig {
+			inEffect = desired
+		}
 	}
-	st.PGParameters = conf.Reported(sample.FileParameters, desired)
+	st.PGParameters = conf.Reported(inEffect, desired)
 	st.LimitsTooLow = observed.LimitsTooLow
 	st.RestartDue = st.LimitsTooLow || (sample.PendingRestart && s.State.Restart != reconcile.RestartComplete)
 

@@ -123,6 +123,9 @@ type Origin struct {
 	// New reports that the cluster was initializing then, and has not been seen to finish. Data that this keeper
 	// created for it may be created again.
 	New bool `json:"new,omitempty"`
+	// Imported reports that the cluster was created by a restore or an adoption, and has finished initializing. A
+	// repetition of that would discard what it has written since (protocol.md K30).
+	Imported bool `json:"imported,omitempty"`
 	// Previous lists the earlier clusters, oldest first. An operator's permission to discard data for a new cluster
 	// applies once, and not again after a return to the old cluster.
 	Previous []string `json:"before,omitempty"`
@@ -135,8 +138,10 @@ func (o Origin) UsedIn(cd *cluster.ClusterData) Origin {
 	}
 
 	initializing := cd.Cluster.Status.Phase == cluster.Initializing
+	imported := !initializing && cd.Cluster.Spec.ImportsData()
 	if o.ClusterUID == cd.Cluster.UID {
 		o.New = o.New && initializing
+		o.Imported = o.Imported || imported
 		return o
 	}
 
@@ -144,7 +149,7 @@ func (o Origin) UsedIn(cd *cluster.ClusterData) Origin {
 	if o.ClusterUID != "" && !slices.Contains(previous, o.ClusterUID) {
 		previous = append(slices.Clone(previous), o.ClusterUID)
 	}
-	return Origin{ClusterUID: cd.Cluster.UID, New: initializing, Previous: previous}
+	return Origin{ClusterUID: cd.Cluster.UID, New: initializing, Imported: imported, Previous: previous}
 }
 
 // Promotion is the last promotion of the data. It is recorded beforehand, because from then on the data may have a

@@ -138,14 +138,12 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Che
 	var settings, collations, asyncCommits, remoteApply []byte
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
-			not pg_is_in_recovery() and current_setting('archive_mode') <> 'off'
-				and current_setting('archive_command') = '' and coalesce(current_setting('archive_library', true), '') = '',
 			coalesce((select setting from pg_settings where name = $2), ''),
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
 			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`),
 			(`+commitSettingsQuery("'off', 'local', 'false', 'no', '0'")+`), (`+commitSettingsQuery("'remote_apply'")+`)`,
 		pq.Array(cluster.CheckupSettings()), commitguard.Parameter).
-		Scan(&settings, &c.NoArchiving, &guard, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
+		Scan(&settings, &guard, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
 	if err != nil {
 		return err
 	}

@@ -35,13 +35,18 @@ func Existing(params map[string]string) (imported map[string]string, skipped []W
 	return imported, skipped
 }
 
-// DropDefaults removes the parameters that have the keeper's default values.
-func DropDefaults(params map[string]string) {
-	for name, value := range map[string]string{
-		"wal_keep_size": DefaultKeepSize, "wal_retrieve_retry_interval": retryInterval, WALLogHints: "on",
-		"restart_after_crash": "off", "wal_receiver_timeout": externalReceiverTimeout,
+// DropKeepersValues removes the values that a keeper chooses by itself from the parameters of a keeper's data.
+func DropKeepersValues(params map[string]string) {
+	if params[syncSlots] == "on" {
+		delete(params, "hot_standby_feedback")
+	}
+	for name, values := range map[string][]string{
+		"wal_keep_size": {DefaultKeepSize}, RetryInterval: {retryInterval, SlowRetry}, WALLogHints: {"on"},
+		"restart_after_crash": {"off"}, "wal_receiver_timeout": {externalReceiverTimeout}, syncSlots: {"on"},
+		"wal_sender_shutdown_timeout": {senderShutdownTimeout}, ArchiveCommand: {""}, processTitle: {"on"},
+		"wal_level": {"replica"},
 	} {
-		if params[name] == value {
+		if slices.Contains(values, params[name]) {
 			delete(params, name)
 		}
 	}

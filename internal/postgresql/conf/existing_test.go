@@ -58,3 +58,14 @@ func TestParsePostmasterOpts(t *testing.T) {
 		})
 	}
 }
+
+func TestDropKeepersValues(t *testing.T) {
+	params := map[string]string{
+		"archive_mode": "on", "archive_command": "", "sync_replication_slots": "on", "hot_standby_feedback": "on",
+		"wal_retrieve_retry_interval": SlowRetry, "wal_keep_size": "1GB",
+	}
+	DropKeepersValues(params)
+	if len(params) != 2 || params["archive_mode"] != "on" || params["wal_keep_size"] != "1GB" {
+		t.Errorf("got %v, want only archive_mode and wal_keep_size", params)
+	}
+}

@@ -172,7 +172,7 @@ func (d *Dir) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, er
 		return postgresql.ExistingConfig{}, err
 	}
 	if !fileutil.Exists(saved) {
-		conf.DropDefaults(config.Parameters)
+		conf.DropKeepersValues(config.Parameters)
 		return config, nil
 	}
 

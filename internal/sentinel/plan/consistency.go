@@ -107,16 +107,16 @@ func hasForeignData(d *draft, mode cluster.InitMode) bool {
 // allowed to be discarded. The cluster may only seem new because the store was wiped (protocol.md K30).
 //
 // With initMode "new", any data counts. A spec that restores or adopts data is meant to replace or use another
-// cluster's data, so then only the data of this cluster counts, which has been in use. For a restore, data in a pod
-// counts too, because the sentinels there keep their initial spec, and would repeat the restore after a loss of the
-// cluster data.
+// cluster's data, so then only the data of this cluster counts, which has been in use. But sentinels keep their initial
+// spec, and would repeat it after a loss of the cluster data. So data that came from a restore or an adoption counts
+// too, and for a restore so does any data in a pod.
 func preventsInitialization(d *draft, info cluster.KeeperInfo, mode cluster.InitMode) bool {
 	foreign, clusterUID := info.Foreign, d.data.Cluster.UID
 	if foreign == nil {
 		return false
 	}
 
-	anyDataCounts := mode == cluster.InitNew || (mode == cluster.InitPITR && foreign.InPod)
+	anyDataCounts := mode == cluster.InitNew || info.ImportedData || (mode == cluster.InitPITR && foreign.InPod)
 	if !anyDataCounts && foreign.ClusterUID != clusterUID {
 		return false
 	}
