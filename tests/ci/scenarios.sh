@@ -34,6 +34,7 @@ safety_scenarios=(
 	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
 	TestKeepersDataKeepsItsSynchronousStandbys
 	TestPreviousMasterIsNotReelectedIfSuccessorWasPromoted
+	TestOverriddenListIsNoticedAndRestored
 	TestInternalOnly
 	TestLostData
 	TestElectedStandbyFetchesMissingWAL

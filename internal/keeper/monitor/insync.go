@@ -26,6 +26,8 @@ const unverifiedTimeout = time.Minute
 //
 // A primary whose WAL was deleted may send zeros in its place. A standby confirms them, and then stops streaming. It is
 // unverified too, until its replay shows that the WAL was valid.
+//
+// If an operator overrides the list, commits may not wait for its standbys, which are then unverified as well.
 type syncTracker struct {
 	// required is the position that a listed standby must have flushed, or 0 if it has yet to be read. It is always from a
 	// sample that was taken while list and generation were in force, and after the last impostor that could confirm
@@ -53,6 +55,9 @@ func (t *syncTracker) observe(o postgresql.Observation, list conf.SyncList) (inS
 	recentImpostor := t.observeImpostors(o)
 	t.observeMissingWAL(o)
 
+	if list.IsOverridden(o) {
+		t.markListUnverified(list)
+	}
 	listIsInForce := list.Active && o.SyncNames == list.Names
 	if !listIsInForce {
 		return nil
@@ -110,6 +115,16 @@ func (t *syncTracker) observeMissingWAL(o postgresql.Observation) {
 		if uid, ours := conf.DBUID(name); ours && !streams {
 			t.markUnverified(uid)
 			t.requiredReplay = o.Position
+		}
+	}
+}
+
+func (t *syncTracker) markListUnverified(list conf.SyncList) {
+	t.required = 0
+	names, _ := conf.ParseSyncNames(list.Names) // the keeper has written it
+	for _, name := range names {
+		if uid, ours := conf.DBUID(name); ours {
+			t.markUnverified(uid)
 		}
 	}
 }

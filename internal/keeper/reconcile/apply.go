@@ -171,6 +171,10 @@ func (r Inspected) applySample(s *State) {
 	} else if s.NoReceiverSince.IsZero() {
 		s.NoReceiverSince = r.Now
 	}
+	if s.SyncList.IsOverridden(r.Observed) { // the next reload puts the keeper's list into force again
+		SyncListChanging("")(s)
+		s.ListProof = ByCheckpoints
+	}
 	if !r.Observed.Primary || r.Observed.SyncNames != "" {
 		s.EmptyList = EmptyList{}
 	} else if s.EmptyList.Since.IsZero() {

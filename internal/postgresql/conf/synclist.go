@@ -96,3 +96,9 @@ func ConfirmingImpostors(o postgresql.Observation) []postgresql.ReplicationRow {
 		return !slices.Contains(listed, row.ApplicationName)
 	})
 }
+
+// IsOverridden reports whether a primary has another list than l, although l was put into force before the observation.
+// Somebody has then changed a configuration file, or has used ALTER SYSTEM (protocol.md K8).
+func (l SyncList) IsOverridden(o postgresql.Observation) bool {
+	return l.Active && o.Queried && o.Primary && o.SyncNames != l.Names
+}

@@ -17,14 +17,21 @@ const (
 // DisableAlterSystem discards the settings of ALTER SYSTEM, and makes that command fail, because it would make the
 // instances differ. The command first writes layout.AutoConfTemp (AlterSystemSetConfigFile in guc.c), which is therefore
 // read-only. Backups omit that file, so the command works in a restored copy.
+//
+// It writes only what differs, because a reload calls it too: Kubernetes may make all files of a volume writable.
 func (f Config) DisableAlterSystem() error {
-	if err := fileutil.WriteFile(f.layout.Path(layout.AutoConf), emptyAutoConf); err != nil {
-		return err
+	autoConf, blocker := f.layout.Path(layout.AutoConf), f.layout.Path(layout.AutoConfTemp)
+	if text, _ := fileutil.ReadOptional(autoConf); text != emptyAutoConf { // an unreadable file is replaced too
+		if err := fileutil.WriteFile(autoConf, emptyAutoConf); err != nil {
+			return err
+		}
 	}
-	if err := fileutil.WriteFile(f.layout.Path(layout.AutoConfTemp), ""); err != nil {
-		return err
+	if !fileutil.Exists(blocker) {
+		if err := fileutil.WriteFile(blocker, ""); err != nil {
+			return err
+		}
 	}
-	return os.Chmod(f.layout.Path(layout.AutoConfTemp), 0o400)
+	return os.Chmod(blocker, 0o400)
 }
 
 // isAutoConfReset reports whether postgresql.auto.conf is as a keeper leaves it. Data of 0.17 and of the formats up to

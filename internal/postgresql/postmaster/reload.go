@@ -41,6 +41,9 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 		return err
 	}
 	p.adoptHints(ctx)
+	if err := p.dir.Config().DisableAlterSystem(); err != nil {
+		return err
+	}
 	if err := p.dir.Config().Write(c); err != nil {
 		return err
 	}

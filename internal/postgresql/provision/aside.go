@@ -52,6 +52,9 @@ func (p *Provisioner) SetAside(ctx context.Context, note string) (name string, e
 		number = p.layout.AsideNumber(existing[len(existing)-1]) + 1
 	}
 	name = p.layout.AsideName(number)
+	if err := p.dir.Config().RecreateInstanceFile(); err != nil { // the keeper may have died just after pg_rewind
+		p.log.Warn("the old data lacks its synchronous standbys; don't start it for clients", zap.Error(err))
+	}
 	if err := fileutil.WriteDurably(p.layout.Path(layout.AsideNoteFile), note); err != nil {
 		return "", err
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/internal/testutil"
@@ -95,5 +96,20 @@ func TestInterruptedRemovalOfOldDataIsContinued(t *testing.T) {
 	testutil.Must(t, p.DropAside(t.Context(), asides[0].Name))
 	if left, _ := filepath.Glob(p.dir.Path() + "*"); !slices.Equal(left, []string{p.layout.Sibling(name)}) {
 		t.Errorf("left behind: %v, want only %s", left, name)
+	}
+}
+
+// protocol.md K49. pg_rewind has removed the file, and the keeper has died before it could recreate it.
+func TestDataThatIsSetAsideHasItsSynchronousStandbys(t *testing.T) {
+	p := newProvisioner(t, testutil.Options(t))
+	testutil.DataDir(t, p.dir.Path(), 1)
+	mainFile := conf.MainFile(conf.Config{Parameters: map[string]string{conf.SyncStandbyNames: "a"}})
+	testutil.Must(t, fileutil.WriteFile(p.layout.Path(layout.MainConf), mainFile))
+
+	name, err := p.SetAside(t.Context(), "")
+	testutil.Must(t, err)
+	got, err := fileutil.ReadOptional(filepath.Join(p.layout.Sibling(name), layout.InstanceConf))
+	if want := "synchronous_standby_names = 'a'\n"; got != want {
+		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }

@@ -131,7 +131,7 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 
 	if unverified := cluster.Intersect(status.SynchronousStandbys, report.UnverifiedStandbys); len(unverified) > 0 {
 		status.SynchronousStandbys = without(status.SynchronousStandbys, unverified...)
-		why := "another WAL client has confirmed commits in the names of "
+		why := "the master's list was overridden, or another WAL client has confirmed commits in the names of "
 		if report.MissingWAL != "" {
 			why = "the master's deleted WAL may have commits that never reached "
 		}
