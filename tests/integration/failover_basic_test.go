@@ -44,9 +44,10 @@ func TestFailover(t *testing.T) {
 }
 
 // The elected standby fails before its promotion. With asynchronous replication the old master is
-// elected again; with synchronous replication it must not be (HA-3).
+// elected again; with synchronous replication and a minimum of 1 it must not be (HA-3). With a minimum of 0, that
+// depends on whether the promotion has begun, for which the following scenarios have both cases.
 func TestFailedFailover(t *testing.T) {
-	forEachVariant(t, eachMode, 2, nil, func(c scenario, v variant) {
+	forEachVariant(t, []variant{asyncOnly, syncOnly}, 2, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		standby := standbys[0]
 		c.AwaitCaughtUp(waitTimeout, master, standby)
