@@ -465,6 +465,8 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 		t.Errorf("left behind by a failed rewind: %v, %v", left, err)
 	}
 	rewound := ""
+	const ownParameters = "synchronous_standby_names = 'own'\n"
+	servers.WriteFile(t, filepath.Join(a.options.DataDir, "pg_serial/stolon.conf"), ownParameters)
 	savedWAL := a.options.DataDir + ".wal"
 	obstacle := filepath.Join(savedWAL, "unreadable")
 	a.must(a.dataDir.Rewind(ctx, b.source(true, ""), func(line string) {
@@ -476,8 +478,8 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 	if done, total, ok := postgresql.ParseProgress(rewound); !ok || done == 0 || done != total {
 		t.Errorf("the last progress line of pg_rewind is %q", rewound)
 	}
-	if own := readBytes(t, a.options.DataDir, "pg_serial/stolon.conf"); !strings.Contains(string(own), "listen_addresses") {
-		t.Errorf("the rewound data has only these parameters of its own: %q", own) // protocol.md K49
+	if got := string(readBytes(t, a.options.DataDir, "pg_serial/stolon.conf")); got != ownParameters { // protocol.md K49
+		t.Errorf("the rewound data has the parameters %q, want %q", got, ownParameters)
 	}
 	a.start(b.behind("a"))
 	a.caughtUp(b)

@@ -98,6 +98,11 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 		return err
 	}
 
+	ownParameters, err := fileutil.ReadOptional(p.layout.Path(layout.InstanceConf))
+	if err != nil {
+		return err
+	}
+
 	saved, saveErr := saveWAL(ctx, p.layout)
 	if saveErr != nil { // pg_wal may be a file system of its own
 		p.log.Warn("cannot save the WAL that pg_rewind may remove; if it is needed, a base backup follows",
@@ -105,7 +110,7 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 	}
 	divergence, err := p.runRewind(ctx, command, from, progress)
 	if err == nil {
-		err = p.dir.Config().RecreateInstanceFile() // the data has no standby.signal yet, and could be started as a primary
+		err = p.restoreInstanceFile(ownParameters)
 	}
 	if err == nil {
 		err = p.dir.MergeHintsSince(hintsSince)
@@ -120,6 +125,15 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 		p.log.Warn("cannot remove the WAL that was saved for pg_rewind; remove that directory manually", zap.Error(err))
 	}
 	return err
+}
+
+// restoreInstanceFile puts back the file that pg_rewind removes, because the data has no standby.signal yet, and could
+// be started as a primary (protocol.md K49). Data of an earlier release had no such file, and gets the source's.
+func (p *Provisioner) restoreInstanceFile(own string) error {
+	if own == "" {
+		return p.dir.Config().RecreateInstanceFile()
+	}
+	return fileutil.WriteDurably(p.layout.Path(layout.InstanceConf), own)
 }
 
 // connectionError matches libpq's messages for a failed connection. Before version 14, the server's have no prefix.
