@@ -95,7 +95,7 @@ func confirmSyncStandbys(d *draft, c *election.Cluster) syncrep.Confirmation {
 	for _, uid := range master.Spec.SynchronousStandbys {
 		if m := c.Member(uid); m != nil && m.Unverified {
 			d.wait(m.Event(event.SyncStandbyIneligible, fmt.Sprintf(
-				"another WAL client uses its application_name %s and may have confirmed commits that the standby lacks: "+
+				"it may lack acknowledged commits until it has caught up; if another WAL client uses its application_name %s, "+
 					"give that client another name", conf.ApplicationName(uid))))
 		}
 	}
