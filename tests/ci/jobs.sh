@@ -59,17 +59,28 @@ timed() {
 	say "${command%% Test*} took $((SECONDS - start)) s"
 }
 
+# chaos_beside_models gives the processor time that chaos leaves to the suites that run on virtual time.
+chaos_beside_models() {
+	(
+		renice -n 19 -p "$BASHPID" >/dev/null
+		timed sim -seeds 150 -skip TestInjectedBugsAreCaught # it tests the simulator, and a plain ./test runs a sample
+		timed lease_model
+	) &
+	local models=$! status=0
+	./test chaos -seed 1 -duration 3m -noisy || status=$?
+	wait "$models"
+	return "$status"
+}
+
 # ci runs the same tests with the same seeds on every commit. Together with a plain ./test it must stay
 # within 30 minutes on 2 cores, with empty caches.
 ci() {
 	timed lint
-	timed sim -seeds 150 -skip TestInjectedBugsAreCaught # it tests the simulator, and a plain ./test runs a sample
-	timed lease_model
 	timed scenarios ./tests/crashpoints -seed=1
 	timed with_postgres 18 named_scenarios "${core_scenarios[@]}" TestTextsOfPostgreSQL
 	timed with_upgrade 15 18 named_scenarios TestMajorUpgradeWithWaitingWritesAndRollback "${safety_scenarios[@]}"
 	timed transparency 18
-	timed ./test chaos -seed 1 -duration 3m -noisy
+	timed chaos_beside_models
 	timed workloads -sample
 	say "passed in $SECONDS s"
 }
