@@ -35,7 +35,7 @@ func (e *env) noDataError() error {
 	}
 	return &unusableError{fmt.Errorf(`nil cluster data: <nil>; cluster %q has no cluster data in this store, `+
 		`check --cluster-name and %s. If the store has lost it, restore your newest copy with %q. `+
-		`Only for a new cluster, run "stolonctl init"`, e.flags.ClusterName, scopeFlag, event.RestoreDataCommand)}
+		`Only for a new cluster, run "stolonctl init"`, e.flags.ClusterName, scopeFlag, event.RestoreCommand)}
 }
 
 // checkUsable returns nil if the cluster data is valid, and otherwise what is wrong and how to repair it.

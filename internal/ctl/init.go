@@ -106,7 +106,7 @@ func (o *initOptions) checkReplacement(e *env, old existingData, spec *cluster.S
 	if !old.hasCluster() && hasImportedData {
 		return fmt.Errorf("the store has no cluster, but keepers have the data of one that was restored or adopted; "+
 			"nothing was changed. If the store has lost that cluster, restore your newest copy with %q. %s",
-			event.RestoreDataCommand, consequence)
+			event.RestoreCommand, consequence)
 	}
 	// An attempt that has not finished may be repeated, unless it is itself a repetition.
 	if old.data.HasSpec() && hasSameSource(spec, old.data.Cluster.Spec) &&
@@ -117,15 +117,13 @@ func (o *initOptions) checkReplacement(e *env, old existingData, spec *cluster.S
 	return nil
 }
 
-// hasSameSource reports whether two specs create their clusters from the same backup, or from the same keeper's data.
-func hasSameSource(a, b *cluster.Spec) bool {
-	if !a.ImportsData() || !b.ImportsData() || *a.InitMode != *b.InitMode {
-		return false
+// hasSameSource reports whether next creates its cluster from a backup, or from a keeper's data, that old names too. A
+// cluster that was adopted with --patch still names the backup from which its data once came.
+func hasSameSource(next, old *cluster.Spec) bool {
+	if *next.InitMode == cluster.InitPITR {
+		return reflect.DeepEqual(next.PITRConfig, old.PITRConfig)
 	}
-	if *a.InitMode == cluster.InitPITR {
-		return reflect.DeepEqual(a.PITRConfig, b.PITRConfig)
-	}
-	return reflect.DeepEqual(a.ExistingConfig, b.ExistingConfig)
+	return reflect.DeepEqual(next.ExistingConfig, old.ExistingConfig)
 }
 
 // create writes the new cluster. It doesn't wait until the keepers have initialized it.

@@ -63,9 +63,6 @@ const CheckStoreAdvice = "check that the keepers use the right store and --clust
 // InitWithSpecCommand creates a cluster with a spec that the operator has written.
 const InitWithSpecCommand = "stolonctl init --file SPEC.json"
 
-// RestoreDataCommand writes a copy of the cluster data to the store.
-const RestoreDataCommand = "stolonctl clusterdata write --file COPY.json"
-
 // AdoptCommand returns the command that creates a cluster from the data of the keeper.
 func AdoptCommand(keeperUID string) string {
 	return Event{Keeper: keeperUID}.expand(adoptCommand)

@@ -54,8 +54,8 @@ func (p production) restoreWithPgBackRest(t *testing.T, dir string) {
 	config := servers.WriteFile(t, filepath.Join(own, "pgbackrest.conf"), fmt.Sprintf(
 		"[global]\nrepo1-path=%[1]s/repo\nlock-path=%[1]s\nlog-path=%[1]s\nstart-fast=y\n"+
 			"[main]\npg1-port=%s\npg1-user=%s\npg1-socket-path=/tmp\n", own, p.master.Port, harness.Superuser))
-	run := func(dataDir string, args ...string) {
-		p.archive.Run("pgbackrest", append([]string{"--config=" + config, "--stanza=main", "--pg1-path=" + dataDir}, args...)...)
+	run := func(dataDir, command string) {
+		p.archive.Run("pgbackrest", "--config="+config, "--stanza=main", "--pg1-path="+dataDir, command)
 	}
 
 	run(p.master.PGDir(), "stanza-create")

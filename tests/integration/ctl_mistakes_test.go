@@ -58,7 +58,7 @@ func TestUpdateFailsIfAnOverlappingOneIsRolledBack(t *testing.T) {
 	if code := first.AwaitExit(waitTimeout); code != 1 || !first.Logged(0, "the previous spec was restored") {
 		t.Fatalf("the first command exits with %d: %s", code, first.Log())
 	}
-	if code := second.AwaitExit(waitTimeout); code != 1 || !second.Logged(0, "this is not in force: pgParameters.work_mem") {
+	if code := second.AwaitExit(waitTimeout); code != 1 || !second.Logged(0, "not in force: pgParameters.work_mem") {
 		t.Errorf("the second command exits with %d: %s", code, second.Log())
 	}
 }

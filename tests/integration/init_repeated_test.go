@@ -37,7 +37,7 @@ func TestRepeatedRestoreKeepsTheData(t *testing.T) {
 	wipe(t, c)
 	wantNoDatabase()
 	_, advice, _ := c.RunCtl("", "status")
-	if restore := strings.Index(advice, event.RestoreDataCommand); restore < 0 || restore > strings.Index(advice, "init") {
+	if restore := strings.Index(advice, event.RestoreCommand); restore < 0 || restore > strings.Index(advice, "init") {
 		t.Errorf("status advises %q, want the restore of the cluster data before init", advice)
 	}
 	c.AwaitHeartbeats(waitTimeout, k)
@@ -52,6 +52,7 @@ func TestRepeatedRestoreKeepsTheData(t *testing.T) {
 
 	c.Paste(waitTimeout, event.AdoptCommand(k.UID))
 	c.Proxies[0].SQL().AwaitQuery(2*waitTimeout, allRows, "1,2")
+	c.WantCtl(1, "was created from the same data", "init", "--yes", "--file", file)
 }
 
 // The last resort of an operator promotes a standby, during which its keeper suspends archiving.

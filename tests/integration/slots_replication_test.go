@@ -135,7 +135,8 @@ func TestOrdinarySubscriberSurvivesAFailover(t *testing.T) {
 
 	master.Process.Freeze() // the keeper could otherwise find the slot before its consumer has acquired it
 	subscriber.Query("create subscription app connection $$" + publisher.ConnInfo() + "$$ publication p")
-	publisher.AwaitQuery(waitTimeout, "select active, failover from pg_replication_slots where slot_name = 'app'", "true|false")
+	const slot = "select active, failover from pg_replication_slots where slot_name = 'app'"
+	publisher.AwaitQuery(waitTimeout, slot, "true|false")
 	master.Process.Resume()
 
 	awaitCopies(t, master, "1", standby)

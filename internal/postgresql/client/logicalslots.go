@@ -53,8 +53,10 @@ func (c *Client) EnableSlotFailover(ctx context.Context, name string) error {
 
 	// This connection accepts no parameters. Both commands use it, so that the second one already waits for the slot when
 	// the consumer connects again.
-	release := `select case when not active then true when state = 'streaming' then pg_terminate_backend(pid) else false end
-		from pg_replication_slots left join pg_stat_replication on pid = active_pid where slot_name = ` + pq.QuoteLiteral(name)
+	release := `
+		select case when not active then true when state = 'streaming' then pg_terminate_backend(pid) else false end
+		from pg_replication_slots left join pg_stat_replication on pid = active_pid
+		where slot_name = ` + pq.QuoteLiteral(name)
 	err = e.once(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		var isReleased bool
 		if err := selectValue(&isReleased, release)(ctx, conn); err != nil || !isReleased {

@@ -15,8 +15,8 @@ const (
 )
 
 // DisableAlterSystem discards the settings of ALTER SYSTEM, and makes that command fail, because it would make the
-// instances differ. The command first writes layout.AutoConfTemp (AlterSystemSetConfigFile in guc.c), which is therefore
-// read-only. Backups omit that file, so the command works in a restored copy.
+// instances differ. The command first writes layout.AutoConfTemp (AlterSystemSetConfigFile in guc.c), which is
+// therefore read-only. Backups omit that file, so the command works in a restored copy.
 //
 // It writes only what differs, because a reload calls it too: Kubernetes may make all files of a volume writable.
 func (f Config) DisableAlterSystem() error {
