@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"stolon/internal/postgresql/pgwire"
 )
 
@@ -83,6 +85,18 @@ func TestDrainForwardsResponsesAndHoldsRequests(t *testing.T) {
 	receive(t, server, "begin")
 }
 
+// sendQueue returns the number of bytes that the peer of a socket has not acknowledged.
+func sendQueue(s socket) (queued int) {
+	measure := func(fd int) { queued, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) }
+	switch s := s.(type) {
+	case connSocket:
+		_ = control(s.conn, measure)
+	case *loopSocket:
+		measure(int(s.fd))
+	}
+	return queued
+}
+
 // The response stays in the proxy's socket, as it does while the network loses it. A reset would discard it.
 func TestDrainAwaitsTheAcknowledgementOfAResponse(t *testing.T) {
 	for _, loops := range []int{0, 1} {
@@ -94,10 +108,11 @@ func TestDrainAwaitsTheAcknowledgementOfAResponse(t *testing.T) {
 		}
 		response := strings.Repeat("committed", 20_000)
 		send(t, server, response)
-		// Until then, a relay that is slow to read would look like a server that has finished its response.
+		// Until then, a relay that is slow to read would look like a server that has finished its response. A shorter
+		// queue may only be waiting for a delayed acknowledgement.
 		s := w.relay.master.route.List()[0].(*session)
-		w.await("the client's window is full", func() bool {
-			return s.mayRespond() && s.sockets[clientSide].unacknowledged()
+		w.await("the proxy has queued more than the client's window takes", func() bool {
+			return s.mayRespond() && sendQueue(s.sockets[clientSide]) > 80<<10
 		})
 
 		drained, abort := w.startDrain(t)
