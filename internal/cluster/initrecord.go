@@ -8,6 +8,14 @@ import "slices"
 type InitRecord struct {
 	ClusterUID  string         `json:"clusterUID"`
 	Discardable []DataIdentity `json:"discardable,omitempty"`
+	// Deliberate reports that the cluster's restore or adoption is no mere repetition, so that it may also replace
+	// KeeperInfo.ImportedData that was unknown at the time.
+	Deliberate bool `json:"deliberate,omitempty"`
+}
+
+// IsDeliberate returns Deliberate if the record is that of the cluster, and otherwise false. r may be nil.
+func (r *InitRecord) IsDeliberate(clusterUID string) bool {
+	return r != nil && r.ClusterUID == clusterUID && r.Deliberate
 }
 
 // DataIdentity identifies the contents of a data directory.

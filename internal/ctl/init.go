@@ -73,9 +73,13 @@ func (o *initOptions) run(e *env, args []string) error {
 	// A job may run this command whenever the store is empty, including after the store has lost the cluster. So initMode
 	// new discards the keepers' data only if it replaces a cluster (protocol.md K30).
 	discardData := old.hasCluster() || *spec.InitMode != cluster.InitNew
+	// The keepers may be down, so that checkReplacement has not seen their data. An adoption is how an operator's script
+	// recovers from a lost store.
+	adopts := *spec.InitMode == cluster.InitExisting && !o.ifNotExists
 	replacement := store.Replacement{
 		Data:        cluster.New(e.NewUID(), spec, e.Now()),
 		DiscardData: discardData,
+		Deliberate:  adopts || old.hasCluster() || o.replace || e.isInteractive(),
 		Entry:       cluster.HistoryEntry{What: event.InitRequested},
 	}
 	return e.runPlan(actionPlan{

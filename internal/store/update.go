@@ -134,7 +134,9 @@ type Replacement struct {
 	// DiscardData allows the keepers to discard their present data for the new cluster. Otherwise the permission that
 	// an earlier Replacement gave is revoked.
 	DiscardData bool
-	Entry       cluster.HistoryEntry
+	// Deliberate is that of cluster.InitRecord.
+	Deliberate bool
+	Entry      cluster.HistoryEntry
 }
 
 // Replace writes new cluster data, even if the sentinel has changed the old one since it was read. It returns
@@ -157,7 +159,9 @@ func (c *Client) Replace(ctx context.Context, r Replacement) error {
 
 		initOp := c.keys.delete(ExtInit)
 		if r.DiscardData {
-			initOp = c.keys.put(ExtInit, cluster.NewInitRecord(uid, st.Data, st.Init, st.Keepers))
+			record := cluster.NewInitRecord(uid, st.Data, st.Init, st.Keepers)
+			record.Deliberate = r.Deliberate
+			initOp = c.keys.put(ExtInit, record)
 		}
 		return transaction{
 			data:    r.Data,

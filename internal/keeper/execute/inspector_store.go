@@ -59,7 +59,7 @@ func (i *inspector) readForAction(ctx context.Context, observed postgresql.Obser
 	if in.SeemsAhead() {
 		in.Records.FollowedNow = i.identifyFollowed(ctx, in)
 	}
-	in.Records.DiscardAllowed, err = readDiscardAllowed(ctx, records, in)
+	in.Records.DiscardAllowed, in.Records.InitDeliberate, err = readInitRecord(ctx, records, in)
 	return in, err
 }
 
@@ -111,21 +111,24 @@ func readResyncForced(ctx context.Context, records *store.Client, in reconcile.I
 	return record.Value.ForceResync[db.UID].ClusterUID == in.Data.Cluster.UID, err
 }
 
-// readDiscardAllowed reads whether an operator allows this cluster to replace foreign local data.
-func readDiscardAllowed(ctx context.Context, records *store.Client, in reconcile.Input) (bool, error) {
+// readInitRecord reads whether an operator allows this cluster to replace foreign local data, and has deliberately
+// created it.
+func readInitRecord(
+	ctx context.Context, records *store.Client, in reconcile.Input,
+) (allowsDiscard, isDeliberate bool, _ error) {
 	origin := in.Stored.Origin
 	if !in.HasForeignData() || slices.Contains(origin.Previous, in.Data.Cluster.UID) {
-		return false, nil
+		return false, false, nil
 	}
 
 	record, err := records.InitRecord().Get(ctx)
 	if err != nil || record.Value == nil {
-		return false, err
+		return false, false, err
 	}
 	local := cluster.DataIdentity{
 		KeeperUID:  in.Process.KeeperUID,
 		ClusterUID: origin.ClusterUID,
 		SystemID:   in.Observed.SystemID,
 	}
-	return record.Value.AllowsDiscard(in.Data.Cluster.UID, local), nil
+	return record.Value.AllowsDiscard(in.Data.Cluster.UID, local), record.Value.IsDeliberate(in.Data.Cluster.UID), nil
 }

@@ -49,7 +49,8 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 		// exceptions. A sentinel that keeps its initial spec, as in a pod, would repeat its restore or adoption if the store
 		// lost its contents. And if the data is this cluster's own, the store was restored from the time of its
 		// initialization.
-		mayBeRepeated := in.Stored.Origin.Imported || (db.Spec.InitMode == cluster.InitPITR && in.Process.InPod)
+		repeatsImport := in.Stored.Origin.Imported && !in.Records.InitDeliberate
+		mayBeRepeated := repeatsImport || (db.Spec.InitMode == cluster.InitPITR && in.Process.InPod)
 		isOwnData := in.Stored.Origin.ClusterUID == clusterUID
 		return overInit, mayBeRepeated || isOwnData
 	case cluster.InitResync:

@@ -69,6 +69,8 @@ type Records struct {
 	RestartNeedsTurn bool
 	// DiscardAllowed reports that an operator allows this cluster to replace the local data of another cluster.
 	DiscardAllowed bool
+	// InitDeliberate is cluster.InitRecord.IsDeliberate. It is read together with DiscardAllowed.
+	InitDeliberate bool
 	// ResyncForced reports that an operator wants the DB to be created from a base backup (protocol.md S19).
 	ResyncForced bool
 }

@@ -116,7 +116,8 @@ func preventsInitialization(d *draft, info cluster.KeeperInfo, mode cluster.Init
 		return false
 	}
 
-	anyDataCounts := mode == cluster.InitNew || info.ImportedData || (mode == cluster.InitPITR && foreign.InPod)
+	mayBeRepeated := info.ImportedData && !d.in.Init.IsDeliberate(clusterUID)
+	anyDataCounts := mode == cluster.InitNew || mayBeRepeated || (mode == cluster.InitPITR && foreign.InPod)
 	if !anyDataCounts && foreign.ClusterUID != clusterUID {
 		return false
 	}
