@@ -112,7 +112,13 @@ func (c *pendingClient) serve() {
 		return
 	}
 
+	if c.isFallback() {
+		c.reject(context.Background(), pgwire.CannotConnectNow, reasonDowngrade)
+		return
+	}
+
 	s, reason := c.connect()
+	c.endTLSRequest(s != nil || !c.disconnected())
 	if s == nil {
 		c.reject(context.Background(), pgwire.CannotConnectNow, reason)
 		return

@@ -35,6 +35,9 @@ type pendingClient struct {
 	// startup is the client's current packet. It is nil until the read of that packet has started.
 	startup *readAhead
 
+	// tlsRequest is nil unless startup asks for encryption, and is in Relay.tlsRequests.
+	tlsRequest *tlsRequest
+
 	// heldSince is the time from which HoldTimeout counts. It is when the connection was accepted, until holdTimeLeft
 	// replaces that by the arrival of the first packet and sets heldSincePacket.
 	heldSince       time.Time

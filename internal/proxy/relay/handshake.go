@@ -41,9 +41,11 @@ func (s *session) handshake(c *pendingClient) (outcome, string) {
 			return s.admitDirectTLS()
 		}
 
+		c.recordTLSRequest()
 		if result, reason := s.exchange(c); result != connected {
 			return result, reason
 		}
+		c.endTLSRequest(true)
 		c.releaseSlot()
 
 		encryptionRefused := packet == pgwire.EncryptionRequest && string(c.response.data) == "N"

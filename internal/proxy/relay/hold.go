@@ -247,6 +247,7 @@ const (
 // enqueue counts the client as held, and reports false if there are too many.
 func (c *pendingClient) enqueue() bool {
 	c.readNextPacket()
+	c.recordTLSRequest()
 	if !c.startupReceived() {
 		c.joinSilentQueue()
 	} else if !c.joinHeldQueue() {

@@ -77,6 +77,8 @@ type Relay struct {
 	changed broadcast // wakes held clients: a server or its health has changed
 	renewed broadcast // wakes the goroutines that hold data
 
+	tlsRequests tlsRequests
+
 	accepted atomic.Int64
 	refused  atomic.Int64
 	fenced   atomic.Int64
