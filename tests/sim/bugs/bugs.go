@@ -228,6 +228,10 @@ var table = []Bug{
 		"timeline-creator-ignored", destroyedData, when(scenario("promotion-never-reported"), rewind),
 		all(hideOtherTimelineCreators, hideForkedMarks()),
 	},
+	{ // S11
+		"promotion-before-route-ignored", lostCommit, when(scenario("promoted-standby-dies-before-route")),
+		forgeForSentinels(hidePromotions),
+	},
 	{ // K7
 		"pending-timeline-ignored", destroyedData, when(scenario("promotion-completes-late")),
 		hideSoleTimelineCreator,

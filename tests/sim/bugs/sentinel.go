@@ -25,6 +25,11 @@ func confirmFencing(all pairs) pairs {
 	})
 }
 
+// hidePromotions makes every timeline appear to have no creator.
+func hidePromotions(all pairs) pairs {
+	return edit(all, world.RecordPath+store.ExtTimelines, func(creators *cluster.TimelineCreators) { clear(*creators) })
+}
+
 // missingProxiesAsFenced returns a confirmation for each enabled proxy whose key is missing.
 func missingProxiesAsFenced(s *world.Store, all pairs) pairs {
 	cd := all.clusterData()

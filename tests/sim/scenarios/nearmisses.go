@@ -97,6 +97,7 @@ var nearMisses = []Scenario{
 
 	// An elected standby has crashed, and doesn't recover to a usable state by itself (recovery.go).
 	{"elected-standby-crashes", electedStandbyCrashes, requires(twoStandbys, anyMaster, anySynchronous, fullReports)},
+	{"promoted-standby-dies-before-route", promotedStandbyDiesBeforeItsRoute, requires(selected, synchronous, candidate)},
 	{"power-fails-during-savepoints", powerFailsDuringSavepoints, requires(selected, synchronous, candidate)},
 
 	// The store doesn't know how far the standbys are behind (lag.go).

@@ -34,6 +34,30 @@ func electedStandbyCrashes(n *faults.Nemesis) {
 	awaitPrimary(n, "the crash of the elected standby")
 }
 
+// promotedStandbyDiesBeforeItsRoute lets a new master commit for a client that bypasses the proxies. Then only the old
+// master is left, which lacks that commit (protocol.md S11).
+func promotedStandbyDiesBeforeItsRoute(n *faults.Nemesis) {
+	w, former := n.World, n.World.Master()
+	defer allowFailover(n)()
+	others := standbys(w)
+	elected := w.Events.Next(world.OfKind(world.Elected))
+	restartFormer := n.KillHost(former)
+	if !awaitEvent(elected, w.Config.RecoveryTimeout) {
+		restartFormer()
+		return
+	}
+
+	reconnect := n.DisconnectFromStore(w.Processes(world.Sentinel)...)
+	w.Sleep(6 * time.Second) // the promotion may first wait for the end of the grants
+	for _, standby := range others {
+		defer n.KillHost(standby)()
+	}
+	restartFormer()
+	w.Sleep(w.Config.RecoveryTimeout) // the last heartbeat of the new master would get it the route
+	reconnect()
+	w.Sleep(w.Config.RecoveryTimeout)
+}
+
 // awaitRecovery waits until the cluster has a master and all its standbys.
 func awaitRecovery(n *faults.Nemesis, after string) {
 	n.Check.Eventually(invariants.Recovery, after, func() error { return invariants.Healthy(n.World) })

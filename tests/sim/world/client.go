@@ -57,6 +57,60 @@ func (w *World) startClients() {
 		}
 		w.startClient(w.ctx, load)
 	}
+	direct := w.newClient(workload{})
+	w.Go(direct.commitBeforeRoutes)
+}
+
+// commitBeforeRoutes is a client that bypasses the proxies, as a subscription does. It writes to each master that is
+// elected with synchronous replication, until clients are routed there (protocol.md S11).
+func (c *client) commitBeforeRoutes() {
+	const interval, timeout = 5 * time.Millisecond, 5 * time.Second
+
+	w := c.w
+	for {
+		var elected Event
+		select {
+		case elected = <-w.Events.Next(OfKind(Elected)):
+		case <-w.ctx.Done():
+			return
+		}
+
+		host := w.Host(elected.Keeper)
+		awaitsRoute := func() bool {
+			cd := w.ClusterData()
+			return w.MasterKeeper() == elected.Keeper && cd.IsFenced() && cd.Master().Spec.SynchronousReplication
+		}
+		for deadline := time.Now().Add(timeout); time.Now().Before(deadline) && awaitsRoute(); {
+			if host.Instance.State().Primary && c.writeDirectly(host, timeout) {
+				break
+			}
+			if Sleep(w.ctx, interval) != nil {
+				return
+			}
+		}
+	}
+}
+
+// writeDirectly reports whether a commit on the host's instance was acknowledged.
+func (c *client) writeDirectly(h *Host, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(c.w.ctx, timeout)
+	defer cancel()
+	conn, err := c.w.Network.dial(ctx, endpoint{node: c.name}, h.Node, net.JoinHostPort(h.Node, PostgresPort))
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	conn.readTimeout = timeout
+
+	c.lastRow++
+	if pgtest.Login(conn) != nil {
+		return false
+	}
+	if response, _ := roundTrip(conn, fmt.Sprintf("I %d\n", c.lastRow)); response != "A\n" {
+		return false
+	}
+	c.w.observer.ClientAcked(c.name, c.lastRow)
+	return true
 }
 
 // WriteProbeInterval bounds the time between two attempts of a write probe.
@@ -80,10 +134,14 @@ func (w *World) StartWriteProbes() (stop func()) {
 }
 
 func (w *World) startClient(ctx context.Context, load workload) {
+	c := w.newClient(load)
+	w.Go(func() { c.run(ctx) })
+}
+
+func (w *World) newClient(load workload) *client {
 	number := w.clientCount.Add(1)
 	name := ClientName(int(number))
-	c := &client{workload: load, w: w, name: name, rng: w.RNG(name), lastRow: number * 1_000_000}
-	w.Go(func() { c.run(ctx) })
+	return &client{workload: load, w: w, name: name, rng: w.RNG(name), lastRow: number * 1_000_000}
 }
 
 func (c *client) run(ctx context.Context) {
