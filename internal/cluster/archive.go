@@ -3,6 +3,8 @@ package cluster
 import (
 	"slices"
 	"strings"
+
+	"stolon/internal/postgresql/wal"
 )
 
 // IsOff reports whether PostgreSQL reads the value of a parameter as the Boolean false (manual, "Parameter Names and
@@ -59,11 +61,14 @@ func (s Settings) RestoresFromArchive() bool {
 	return s.PGParameters["restore_command"] != ""
 }
 
-// ArchiveStatus is a keeper's report on the WAL that its instance had not archived when it rejoined.
+// ArchiveStatus is a keeper's report on the WAL that is not archived yet.
 type ArchiveStatus struct {
 	// Backlog counts the files that the keeper has yet to archive.
 	Backlog int `json:"backlog,omitempty"`
 	// Failure is why the keeper's last attempt to archive a file failed. It contains neither the command nor the
 	// command's output.
 	Failure string `json:"failure,omitempty"`
+	// UnarchivedFrom is the beginning of the first segment that a primary has yet to archive, or 0 if that is unknown. It
+	// is reported only with archive_mode on, with which no standby archives that WAL.
+	UnarchivedFrom wal.LSN `json:"unarchivedFrom,omitempty"`
 }

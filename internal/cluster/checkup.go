@@ -53,6 +53,9 @@ type Checkup struct {
 	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local. For a
 	// subscription only local counts, because the commit guard makes off wait.
 	AsyncCommits []CommitSetting `json:"asyncCommits,omitempty"`
+	// Pglogical reports that the instance subscribes with pglogical, whose workers the commit guard can't make wait: they
+	// would confirm a commit to their provider even if a shutdown had ended the wait.
+	Pglogical bool `json:"pglogical,omitempty"`
 	// RemoteApply are up to five subscriptions, roles and databases whose synchronous_commit is remote_apply.
 	RemoteApply []CommitSetting `json:"remoteApply,omitempty"`
 	// StoppedSubscriptions are a primary's subscriptions that replicate no table, such as "orders in database shop".

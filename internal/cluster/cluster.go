@@ -55,6 +55,9 @@ type ClusterStatus struct {
 	CurrentGeneration int64  `json:"currentGeneration,omitempty"` // unused; preserved if present
 	Phase             Phase  `json:"phase,omitempty"`
 	Master            string `json:"master,omitempty"` // DB UID
+	// AutomaticMinimum reports that no user has chosen minSynchronousStandbys, so that the leading sentinel sets it in
+	// the spec (protocol.md S27). A process that doesn't know this field drops it, and the minimum then stays as it is.
+	AutomaticMinimum bool `json:"automaticMinimum,omitempty"`
 	// Cooldowns has the end of the last Cooldown of each cause, by the wall clock. It is unknown to 0.17.
 	Cooldowns map[CooldownCause]time.Time `json:"cooldowns,omitempty"`
 	// Demotion is unknown to 0.17; see Cluster.Demoted.
@@ -258,6 +261,9 @@ type DBStatus struct {
 	PGParameters        map[string]string `json:"pgParameters,omitempty"`
 	SynchronousStandbys []string          `json:"synchronousStandbys"` // UIDs known in sync; nil if asynchronous
 	OlderWalFile        string            `json:"olderWalFile,omitempty"`
+	// UnarchivedFrom is the master's ArchiveStatus.UnarchivedFrom. An elected standby has that of the failed master,
+	// until it reports its own. It is unknown to 0.17.
+	UnarchivedFrom wal.LSN `json:"unarchivedFrom,omitempty"`
 	// RestartDue reports that a changed parameter waits for a restart, or that the instance was restarted
 	// for one and has not been healthy since. 0.17 doesn't know it.
 	RestartDue bool `json:"restartDue,omitempty"`

@@ -202,6 +202,12 @@ type ForeignData struct {
 	InPod      bool    `json:"inPod,omitempty"` // a restore needs permission to replace it (protocol.md K30)
 }
 
+// Disk is what shows that the cluster data is older than a keeper's data.
+type Disk struct {
+	Timeline uint64 `json:"timeline,omitempty"`
+	Primary  bool   `json:"primary,omitempty"` // it has last run as a primary, and would start as one
+}
+
 // MaxStartFailures is the number of consecutive failed starts after which no process waits for another
 // attempt. A single failure may be caused by leftovers of the previous postmaster.
 const MaxStartFailures = 2
@@ -227,6 +233,8 @@ type PostgresState struct {
 
 	// Unknown to 0.17, which ignores them.
 
+	// Disk describes the data directory, also while the instance is not healthy.
+	Disk Disk `json:"disk,omitzero"`
 	// SyncGeneration is the DB generation whose synchronous_standby_names was
 	// in force when SynchronousStandbys was sampled (protocol.md K8).
 	SyncGeneration int64 `json:"syncGeneration,omitempty"`

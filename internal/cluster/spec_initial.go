@@ -37,6 +37,17 @@ func (s *Spec) WithInitialDefaults(besideLegacy bool) (_ *Spec, notices []string
 	return &next, notices
 }
 
+// LeavesMinimumOpen reports whether a cluster that is created from the spec has ClusterStatus.AutomaticMinimum.
+func (s *Spec) LeavesMinimumOpen(besideLegacy bool) bool {
+	return s.SynchronousReplication == nil && s.MinSynchronousStandbys == nil && !besideLegacy
+}
+
+// NamesMinimum reports whether a valid spec or patch mentions minSynchronousStandbys, even as null.
+func NamesMinimum(input []byte) bool {
+	mentioned, _ := mentionedIn(input) // invalid input mentions nothing
+	return mentioned.hasField("minSynchronousStandbys")
+}
+
 // defaultToSynchronous uses a minimum of 0, because that suits any number of keepers. 0.17.0 rejects that minimum
 // whenever it reads the cluster data.
 func defaultToSynchronous(s *Spec, besideLegacy bool) string {
@@ -54,7 +65,8 @@ func defaultToSynchronous(s *Spec, besideLegacy bool) string {
 		s.SynchronousReplication = new(true)
 		s.MinSynchronousStandbys = new(uint16(0))
 		return "The spec gets synchronousReplication true and minSynchronousStandbys 0: commits wait for a standby " +
-			"whenever there is one. For asynchronous replication, set synchronousReplication to false."
+			"whenever there is one. Once two standbys stream, the minimum becomes 1, unless you set it. " +
+			"For asynchronous replication, set synchronousReplication to false."
 	}
 }
 

@@ -127,7 +127,8 @@ var specTable = []specRow{
 		defaultValue: uint16(1),
 		bounds:       integerRange{max: maxSenders},
 		description: "The smallest number of standbys for which commits wait. With 0, writes continue without a " +
-			"standby, and commits are lost if the master is then lost.",
+			"standby, and commits are lost if the master is then lost. If a new cluster's spec omits this and " +
+			"synchronousReplication, the sentinel sets it to 0 or 1 until you do.",
 	},
 	{
 		path:         "maxSynchronousStandbys",

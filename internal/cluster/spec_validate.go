@@ -37,6 +37,9 @@ func (c *ClusterData) UpdateSpec(next *Spec, now time.Time) error {
 		return err
 	}
 
+	if !reflect.DeepEqual(next.MinSynchronousStandbys, c.Cluster.Spec.MinSynchronousStandbys) {
+		c.Cluster.Status.AutomaticMinimum = false
+	}
 	c.Cluster.Spec = next
 	c.Cluster.ChangeTime = now
 	return nil

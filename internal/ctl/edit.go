@@ -62,7 +62,10 @@ func runEdit(e *env, _ []string) error {
 			return saveErr
 		}
 		reportSpecChange(e, before.Settings(), next.Settings())
-		if change := (specChange{clusterUID: cd.Cluster.UID, before: before, after: next}); change.concernsPostgres() {
+		change := specChange{
+			clusterUID: cd.Cluster.UID, before: before, after: next, wasAutomatic: cd.Cluster.Status.AutomaticMinimum,
+		}
+		if change.concernsPostgres() {
 			saveErr = checkRollout(e, change, false)
 		}
 		return saveErr

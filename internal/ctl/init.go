@@ -59,7 +59,7 @@ func (o *initOptions) run(e *env, args []string) error {
 	if err != nil {
 		return err
 	}
-	spec, err := o.readSpec(e, args, old)
+	spec, automaticMinimum, err := o.readSpec(e, args, old)
 	if err != nil {
 		return err
 	}
@@ -82,6 +82,7 @@ func (o *initOptions) run(e *env, args []string) error {
 		Deliberate:  adopts || old.hasCluster() || o.replace || e.isInteractive(),
 		Entry:       cluster.HistoryEntry{What: event.InitRequested},
 	}
+	replacement.Data.Cluster.Status.AutomaticMinimum = automaticMinimum
 	return e.runPlan(actionPlan{
 		summary: old.removalWarning() + // as in 0.17
 			"WARNING: The databases managed by the keepers will be overwritten depending on the provided cluster spec." +
@@ -230,58 +231,60 @@ func (e *env) unreachableKeepersWarning(old *cluster.ClusterData) string {
 		"keeper of the current cluster is stopped or reaches the store; otherwise its master keeps serving clients."
 }
 
-// readSpec reads and validates the spec of the new cluster, and prints warnings about it.
-func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluster.Spec, error) {
+// readSpec reads and validates the spec of the new cluster, and prints warnings about it. automatic is
+// cluster.ClusterStatus.AutomaticMinimum.
+func (o *initOptions) readSpec(e *env, args []string, old existingData) (_ *cluster.Spec, automatic bool, _ error) {
 	input := cluster.SpecInput{JSON: []byte(defaultInitSpec)}
 	if len(args) > 0 || o.file != "" {
 		var err error
 		if input, err = readSpecInput(e, args, o.file); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 	}
 
 	var base *cluster.Spec
 	if o.patch {
 		if !old.data.HasSpec() {
-			return nil, errors.New("--patch: there is no cluster whose spec can be used; " +
+			return nil, false, errors.New("--patch: there is no cluster whose spec can be used; " +
 				"give the whole spec without --patch")
 		}
 		base = old.data.Cluster.Spec
 	}
 	spec, err := parseSpecInput(input.JSON, base, o.patch)
 	if err != nil {
-		return nil, input.Locate(err)
+		return nil, false, input.Locate(err)
 	}
 	if err := cmp.Or(spec.Validate(), conf.CheckNames(spec.PGParameters, nil)); err != nil {
-		return nil, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
+		return nil, false, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
 	}
 
 	if o.ifNotExists && old.exists() { // the spec is not used, and must not fail a job that has worked
 		warnUnknownFields(e, input.JSON)
-		return spec, nil
+		return spec, false, nil
 	}
 
 	state, err := e.readState()
 	if err != nil {
-		return nil, readError(err)
+		return nil, false, readError(err)
 	}
 	sizeErr := spec.CheckSize(spec.Instances(len(state.Keepers)), e.store.MaxDataSize)
 	levelErr := conf.CheckWALLevel(spec.Settings().PGParameters, nil)
 	if err := cmp.Or(cluster.CheckNearMisses(input.JSON), levelErr, sizeErr); err != nil {
-		return nil, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
+		return nil, false, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
 	}
 	isImported := func(k cluster.KeeperInfo) bool { return k.ImportedData }
 	if err := o.checkReplacement(e, old, spec, keepersWhere(state.Keepers, isImported) != ""); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 
 	warnUnknownFields(e, input.JSON)
 	warnShortFailInterval(e, spec.Settings())
 	if o.patch {
-		return spec, nil
+		return spec, old.data.Cluster.Status.AutomaticMinimum && !cluster.NamesMinimum(input.JSON), nil
 	}
 
 	besideLegacy := len(state.Legacy()) > 0
+	automatic = spec.LeavesMinimumOpen(besideLegacy)
 	spec, notices := spec.WithInitialDefaults(besideLegacy)
 	for _, notice := range notices {
 		e.announce(notice)
@@ -289,7 +292,7 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 	if old.data.HasSpec() {
 		announceResetSettings(e, old.data.Cluster.Spec, spec, input.JSON, besideLegacy)
 	}
-	return spec, nil
+	return spec, automatic, nil
 }
 
 // announceResetSettings names the old settings that the next spec lacks, and that --patch would have kept.

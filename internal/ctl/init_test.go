@@ -31,7 +31,7 @@ func TestInit(t *testing.T) {
 		`"additionalWalSenders":null,"additionalMasterReplicationSlots":null,"initMode":"new",` +
 		`"pgParameters":{"password_encryption":"scram-sha-256","ssl":"on"},"pgHBA":null,` +
 		`"automaticPgRestart":null,"syncLogicalSlots":true,"syncLogicalSlotsOnDemand":true},` +
-		`"status":{"phase":"initializing"}},` +
+		`"status":{"phase":"initializing","automaticMinimum":true}},` +
 		`"keepers":{},"dbs":{},"proxy":{"changeTime":"0001-01-01T00:00:00Z","spec":{},"status":{}}}`
 	if got := string(store.Encode(f.data())); got != want {
 		t.Errorf("init wrote\n%s\nwant\n%s", got, want)

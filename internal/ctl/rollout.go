@@ -32,6 +32,8 @@ const (
 type specChange struct {
 	clusterUID    string
 	before, after *cluster.Spec
+	// wasAutomatic is cluster.ClusterStatus.AutomaticMinimum before the change.
+	wasAutomatic bool
 }
 
 func (c specChange) isEmpty() bool { return len(c.before.Settings().Changes(c.after.Settings())) == 0 }
@@ -95,6 +97,7 @@ func restoreSpec(e *env, c specChange, rejected []string) error {
 			return cluster.HistoryEntry{}, errSpecHasChanged
 		}
 		cd.Cluster.Spec = c.before
+		cd.Cluster.Status.AutomaticMinimum = cd.Cluster.Status.AutomaticMinimum || c.wasAutomatic
 		cd.Cluster.ChangeTime = e.Now()
 		entry := specChangeEntry(c.after.Settings(), c.before.Settings())
 		entry.Why = "restored, because " + cause + ": " + entry.Why

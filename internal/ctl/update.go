@@ -77,11 +77,11 @@ func (o *updateOptions) run(e *env, args []string) error {
 	// The input is applied again, because another user may have changed the spec since it was read.
 	var change specChange
 	err = e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
-		previous := cd.Cluster.Spec
+		previous, wasAutomatic := cd.Cluster.Spec, cd.Cluster.Status.AutomaticMinimum
 		if _, err := o.apply(e, cd, input.JSON); err != nil {
 			return cluster.HistoryEntry{}, err
 		}
-		change = specChange{clusterUID: cd.Cluster.UID, before: previous, after: cd.Cluster.Spec}
+		change = specChange{clusterUID: cd.Cluster.UID, before: previous, after: cd.Cluster.Spec, wasAutomatic: wasAutomatic}
 		return specChangeEntry(previous.Settings(), change.after.Settings()), nil
 	})
 	if err != nil {
@@ -155,6 +155,9 @@ func (o *updateOptions) apply(e *env, cd *cluster.ClusterData, input []byte) (no
 	next, notices, err := applySpecInput(input, cd.Cluster.Spec, o.patch)
 	if err != nil {
 		return nil, err
+	}
+	if cluster.NamesMinimum(input) {
+		cd.Cluster.Status.AutomaticMinimum = false
 	}
 	if leavesMinimumOfZero(input, next) {
 		notices = append(notices, "minSynchronousStandbys stays 0, so writes continue while there is no standby. "+

@@ -39,7 +39,7 @@ var sentinelEvents = []Definition{
 	},
 	{
 		Name: "StoreContradictsData", Code: "store-data-mismatch", Class: ClassProblem, Severity: Error,
-		Text: "store and data contradict each other",
+		Text: "store and data contradict each other: the cluster data is older than the databases",
 		Remedy: []Action{
 			{Do: CheckStoreAdvice},
 			{Do: "restore the newest cluster data", Command: RestoreCommand, LastResort: true},

@@ -61,6 +61,9 @@ func (e Event) Explanation() string {
 func (e Event) Actions() []Action {
 	actions := slices.Clone(e.Remedy)
 	for _, a := range e.Code.Definition().Remedy {
+		if a.Command == adoptCommand && e.Keeper == "" { // no command is better than one that names the wrong data
+			continue
+		}
 		actions = append(actions, Action{Do: e.expand(a.Do), Command: e.expand(a.Command), LastResort: a.LastResort})
 	}
 	return lastResortsLast(actions)

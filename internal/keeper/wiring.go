@@ -77,6 +77,7 @@ func (k *Keeper) createComponents() (err error) {
 		Transitions: k.transitions,
 		Backlog:     o.Backlog,
 		Data:        func() *cluster.ClusterData { return k.reader.View().Data },
+		KeeperUID:   func() string { return k.reader.View().KeeperUID },
 		Branch:      func() wal.Branch { return k.snapshots.Load().Branch() },
 		IsPrimary:   func() bool { return k.snapshots.Load().Instance.Primary },
 		Changed:     k.statusChanged,

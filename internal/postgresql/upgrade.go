@@ -29,6 +29,6 @@ type UpgradeFacts struct {
 	LogicalSlots, PhysicalSlots []string
 	// Receivers are the application names of the clients that stream physical WAL, and their addresses.
 	Receivers map[string]string
-	// Subscriptions are named like "orders in database shop".
+	// Subscriptions are named like "orders in database shop", followed by their slot if its name is another one.
 	Subscriptions []string
 }

@@ -247,6 +247,7 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 	}
 
 	cd := cluster.New(s.opts.NewUID(), spec, s.opts.Wall())
+	cd.Cluster.Status.AutomaticMinimum = s.opts.InitialSpec.LeavesMinimumOpen(len(st.Legacy()) > 0)
 	if _, err := s.opts.Store.PutClusterData(ctx, cd, st.DataRevision); err != nil {
 		return err
 	}

@@ -80,6 +80,12 @@ var checks = []check{
 // suppressions has the rules by which a finding is not listed. They apply in this order, so a finding that one rule
 // has removed suppresses nothing by a later rule.
 var suppressions = []suppression{
+	// All else is derived from outdated cluster data, and its advice would name the wrong keeper.
+	{in: always, source: fromState, when: besides(event.StoreContradictsData)},
+	{in: always, source: fromStages, when: besides(event.StoreContradictsData)},
+	{in: always, source: fromKeepers, when: besides(event.StoreContradictsData)},
+	{in: always, source: fromLeader, when: isOvershadowedBy(event.StoreContradictsData)},
+
 	// The keeper's own problem names the cause. publishedByKeepers adds the remedy for a PostgreSQL that is down.
 	{in: always, source: fromState, code: event.PostgresDown, when: keeperPublishes(event.StepFails)},
 	// The master only seems to have failed. These problems would advise a failover, which can lose commits.
@@ -220,6 +226,11 @@ func besides(code event.Code) func([]finding, int) bool {
 	return func(all []finding, _ int) bool {
 		return slices.ContainsFunc(all, func(other finding) bool { return other.Code == code })
 	}
+}
+
+// isOvershadowedBy is like besides, for findings with another code.
+func isOvershadowedBy(code event.Code) func([]finding, int) bool {
+	return func(all []finding, i int) bool { return all[i].Code != code && besides(code)(all, i) }
 }
 
 // isRepetition reports whether an earlier finding has the same code as all[i], and concerns a common keeper.

@@ -26,6 +26,8 @@ func SynchronousPromise(pgParameters map[string]string, master *cluster.Checkup)
 	switch commit, isLowered := loweredCommit(pgParameters); {
 	case isLowered:
 		return "Acknowledged commits may be lost, because synchronous_commit is " + commit + "."
+	case master != nil && master.Pglogical:
+		return "Rows that pglogical has applied may be lost, because it confirms them without waiting for a standby."
 	case master.HasCommitGuard() && len(master.AsyncCommits) > 0:
 		return "No acknowledged commit is lost, except where synchronous_commit is lowered, as for " +
 			master.AsyncCommits[0].Object + "."

@@ -210,6 +210,42 @@ func TestStandbysArchiveTheBacklogOfALostMaster(t *testing.T) {
 	}
 }
 
+// With archive_mode = on no standby archives, and the lost master's successor takes its segments for archived.
+func TestSuccessorArchivesWhatALostMasterHadNot(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	t.Cleanup(func() { a.SetWritable(true) })
+	parameters := harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1,
+		Spec: harness.FastSpec(harness.Spec{"pgParameters": parameters})})
+	master, _ := c.Roles()
+	pitr := a.BackUp(master)
+	awaitArchived(t, c, waitTimeout)
+	c.AwaitData(waitTimeout, "the archiver's position is recorded", func(cd *cluster.ClusterData) bool {
+		return cd.Master().Status.UnarchivedFrom != 0
+	})
+
+	a.SetWritable(false)
+	fillSegments(master, 3)
+	master.SQL().Query("insert into segments default values")
+	c.AwaitSynchronous(waitTimeout)
+	master.KillBoth()
+	successor := c.AwaitNewMaster(2*waitTimeout, master)
+	awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
+
+	a.SetWritable(true)
+	fillSegments(successor, 1)
+	harness.Await(t, 3*waitTimeout, "the successor has archived everything", func() (string, bool) {
+		successor.SignalServer("archiver", unix.SIGUSR1) // after three failures it would wait for a minute
+		kept, _ := filepath.Glob(successor.PGDir() + ".backlog.*/0*")
+		n := successor.ReadyFiles() + len(kept)
+		return fmt.Sprint(n, " files are left"), n == 0
+	})
+	if got := harness.Restore(t, pitr).Query(countSegments); got != "6" {
+		t.Errorf("%s rows are restored, want 6", got)
+	}
+}
+
 // Only the old master has a part of the surviving history, and it also has WAL past the fork.
 func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 	t.Parallel()

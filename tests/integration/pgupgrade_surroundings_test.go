@@ -116,6 +116,9 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 	u.run(0, []string{"switchover", "--yes"})
 	u.awaitStoppedSubscriptions("busy idle")
 	publisher.Query("insert into rows values (2)")
+	if _, err := app.Try(waitTimeout, "alter subscription idle enable"); err == nil {
+		t.Fatal("a subscription without its tables can be enabled, and discards the changes")
+	}
 	repair := documented(t, pgUpgradePage, "repair-subscription")
 	u.shell(export+repair, db, "sub=busy")
 	u.awaitStoppedSubscriptions("idle")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -118,6 +119,59 @@ func TestStaleClusterDataIsRestored(t *testing.T) {
 	}
 }
 
+const olderThanDatabases = "the cluster data is older than the databases"
+
+// Yesterday's copy is restored as in the runbook, which restarts the keepers. The advice must not name a standby.
+func TestAdviceForStaleClusterDataNamesOnlyTheLastMaster(t *testing.T) {
+	t.Parallel()
+	for name, isMasterUp := range map[string]bool{"the last master runs": true, "the last master is down": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1})
+			c.AwaitSynchronous(waitTimeout)
+			old := c.Ctl("clusterdata", "read")
+			c.Ctl("switchover", "--yes")
+			c.AwaitHealthy(2*waitTimeout, 3)
+			last, standbys := c.Roles()
+			last.SQL().Query("create table rows (n int); " + insert(1))
+
+			running, want := c.Keepers, []string{event.AdoptCommand(last.UID)}
+			c.Sentinels[0].Stop()
+			if !isMasterUp {
+				running, want = standbys, nil
+				last.KillBoth()
+			}
+			for _, k := range running {
+				k.Kill()
+			}
+			write(t, c, old)
+			for _, k := range running {
+				k.Start()
+			}
+			c.Sentinels[0].Start()
+
+			hasOneProblem := func() (string, bool) {
+				out, _, _ := c.RunCtl("", "status", "--format", "json-v2")
+				var status struct{ Problems []event.Problem }
+				must(t, json.Unmarshal([]byte(out), &status))
+				if len(status.Problems) != 1 || !strings.Contains(status.Problems[0].Text, olderThanDatabases) {
+					return out, false
+				}
+				var adoptions []string
+				for _, action := range status.Problems[0].Remedy {
+					if strings.Contains(action.Command, "stolonctl init") {
+						adoptions = append(adoptions, action.Command)
+					}
+				}
+				return out, slices.Equal(adoptions, want)
+			}
+			harness.Await(t, waitTimeout, "status has one problem", hasOneProblem)
+			harness.Consistently(t, 8*time.Second, "status has one problem, also after failInterval", hasOneProblem)
+			untouched(t, c)
+		})
+	}
+}
+
 func beforeAFailover(t *testing.T, goOn func(c *harness.Cluster, newest string, master *harness.Keeper)) {
 	c, first := contradicted(t)
 	old := c.Ctl("clusterdata", "read")
@@ -135,16 +189,7 @@ func beforeAFailover(t *testing.T, goOn func(c *harness.Cluster, newest string, 
 	pid := second.Postmaster()
 
 	write(t, c, old)
-	awaitProblem(
-		t,
-		c,
-		"store and data contradict each other",
-		"stolonctl clusterdata write",
-		event.AdoptCommand(second.UID),
-		"keeper "+second.UID+": the local primary, on timeline 2, is newer",
-		"keeper "+first.UID+": another keeper process runs with our uid: every keeper needs its own; "+
-			"or the store was restored",
-	)
+	awaitProblem(t, c, olderThanDatabases, "stolonctl clusterdata write", event.AdoptCommand(second.UID))
 	c.Sentinels[0].WantLog("store and data contradict each other")
 	harness.Consistently(
 		t,

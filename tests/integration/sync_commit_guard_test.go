@@ -72,7 +72,7 @@ func (b backend) awaitActivity(condition string) {
 	b.n.await(condition, func() bool { return b.n.query(query) == "true" })
 }
 
-// hasHandledSignals reports whether no SIGINT is pending in the backend.
+// hasHandledSignals reports whether no SIGINT or SIGTERM is pending in the backend.
 func (b backend) hasHandledSignals() bool {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.conn.PID()))
 	b.n.must(err)
@@ -84,7 +84,7 @@ func (b backend) hasHandledSignals() bool {
 			signals[name] = mask
 		}
 	}
-	return (signals["SigPnd:"]|signals["ShdPnd:"])&(1<<(unix.SIGINT-1)) == 0
+	return (signals["SigPnd:"]|signals["ShdPnd:"])&(1<<(unix.SIGINT-1)|1<<(unix.SIGTERM-1)) == 0
 }
 
 // wantError waits for the result of a statement.
@@ -222,7 +222,7 @@ func TestCommitGuardLeavesOtherWorkCancellable(t *testing.T) {
 		"exists (select from rows)")
 
 	for name, end := range map[string]func(backend){
-		"a termination": func(b backend) { n.query(fmt.Sprintf("select pg_terminate_backend(%d)", b.conn.PID())) },
+		"the SIGTERM of a keeper or a shell": func(b backend) { n.must(unix.Kill(int(b.conn.PID()), unix.SIGTERM)) },
 		"a fast shutdown": func(backend) {
 			n.must(n.postmaster.Stop(short(t), postgresql.Fast))
 			n.start(nil)
@@ -236,6 +236,76 @@ func TestCommitGuardLeavesOtherWorkCancellable(t *testing.T) {
 		if err := <-result; err == nil {
 			t.Errorf("after %s the commit has succeeded without a standby", name)
 		}
+	}
+}
+
+// A watchdog terminates a commit that waits, and the application retries (protocol.md K45).
+func TestRetryOfATerminatedCommitWaitsForTheStandby(t *testing.T) {
+	t.Parallel()
+	n := newGuardedNode(t, "a", nil)
+	n.query("create unique index on rows (n)")
+	sessions := map[int]backend{1: n.connectBackend(), 2: n.connectBackend()}
+	n.must(<-sessions[2].start(harness.StartThread(t)))
+	n.listStandby("absent")
+
+	var retries []<-chan error
+	for row, b := range sessions {
+		b.start(insert(row))
+		b.awaitActivity("wait_event = 'SyncRep'")
+		n.query(fmt.Sprintf("select pg_terminate_backend(%d)", b.conn.PID()))
+		n.await("the termination has arrived", b.hasHandledSignals)
+
+		retry := n.connectBackend()
+		retries = append(retries, retry.start(insert(row)+" on conflict do nothing"))
+		retry.awaitActivity("wait_event = 'transactionid'")
+	}
+	if got := n.query(selectRows); got != "" {
+		t.Errorf("the rows %q are visible without a standby", got)
+	}
+
+	n.listStandby("")
+	for _, result := range retries {
+		n.must(<-result)
+	}
+	for _, b := range sessions {
+		exists := fmt.Sprintf("select count(*) from pg_stat_activity where pid = %d", b.conn.PID())
+		n.await("the termination has taken effect", func() bool { return n.query(exists) == "0" })
+	}
+	if got := n.query(selectRows); got != "1 2" {
+		t.Errorf("got the rows %q, want 1 2", got)
+	}
+}
+
+// Only the first of 32 numbers writes WAL (protocol.md K50).
+func TestNumberOfASequenceWaitsForTheStandby(t *testing.T) {
+	t.Parallel()
+	n := newGuardedNode(t, "a", nil)
+	n.query(`create sequence s; create function draw() returns bigint language plpgsql as 'begin return nextval(''s''); end'`)
+	prepared, unaffected := n.connectBackend(), n.connectBackend()
+	n.must(<-unaffected.start("create temporary table own (n serial)"))
+	n.must(<-unaffected.start("insert into own default values")) // its first use writes WAL for the catalogs
+	n.must(<-prepared.start("prepare p as select nextval('s')"))
+	n.listStandby("absent")
+	n.must(<-unaffected.start("begin; select nextval('s'); rollback")) // it has written the record
+
+	var results []<-chan error
+	for b, statement := range map[backend]string{
+		n.connectBackend(): "select nextval('s')", n.connectBackend(): "select draw()", prepared: "execute p",
+		n.connectBackend(): "begin; savepoint a; select nextval('s'); rollback to a; commit",
+	} {
+		results = append(results, b.start(statement))
+		b.awaitActivity("wait_event = 'SyncRep'")
+	}
+	for _, statement := range []string{
+		"select last_value from s", "insert into own default values", "set synchronous_commit = local; select nextval('s')",
+	} {
+		t.Log("this must not wait:", statement)
+		n.must(<-unaffected.start(statement))
+	}
+
+	n.listStandby("")
+	for _, result := range results {
+		n.must(<-result)
 	}
 }
 

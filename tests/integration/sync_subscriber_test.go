@@ -4,6 +4,7 @@ package integration
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"stolon/tests/lib/harness"
@@ -173,4 +174,35 @@ func TestTerminatedParallelApplyWorkerLosesNoRow(t *testing.T) {
 	s.master.SQL().Query("select pg_terminate_backend(" + parallel + ")")
 	s.awaitWaitingWorker(parallel)
 	s.failOver(5000)
+}
+
+// The commit guard can't make pglogical's workers wait, so status must not promise that their rows are safe.
+func TestStatusPromisesNothingForPglogical(t *testing.T) {
+	t.Parallel()
+	if installedLibraries(t, "pglogical") == "" {
+		// Job all runs this.
+		t.Skip("pglogical is not installed for this version of PostgreSQL")
+	}
+	parameters := map[string]string{"wal_level": "logical", "shared_preload_libraries": "pglogical"}
+	provider := newGuardedNode(t, "provider", parameters)
+	providerDSN := "host=127.0.0.1 user=su dbname=postgres port=" + provider.options.Port
+	provider.query("create extension pglogical; select pglogical.create_node('provider', '" + providerDSN + "')")
+
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1,
+		Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(parameters)})})
+	awaitPromise := func(text string) {
+		harness.Await(t, waitTimeout, "status says: "+text, func() (string, bool) {
+			out := c.Ctl("status", "--format", "json-v2")
+			return out, strings.Contains(out, text)
+		})
+	}
+	client := c.Proxies[0].SQL()
+	client.Query("create extension pglogical; select pglogical.create_node('subscriber', $$" + client.ConnInfo() + "$$)")
+	awaitPromise("No acknowledged commit is lost")
+
+	client.Query("select pglogical.create_subscription('outside', '" + providerDSN + "', synchronize_data := false)")
+	master, _ := c.Roles()
+	master.Kill() // its next process checks the instance at once
+	master.Start()
+	awaitPromise("Rows that pglogical has applied may be lost")
 }

@@ -58,7 +58,7 @@ need() {
 			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)
 			;;
 		docker) command -v dockerd >/dev/null || packages+=(docker.io) ;;
-		pgaudit | pg_cron) # only for an installed PostgreSQL
+		pgaudit | pg_cron | pglogical) # only for an installed PostgreSQL
 			[[ $PGBIN != /usr/lib/postgresql/* ]] || [ -e "$PGBIN/../lib/$what.so" ] ||
 				packages+=("postgresql-$(basename "$(dirname "$PGBIN")")-${what#pg_}")
 			;;

@@ -1,4 +1,5 @@
-// Package archive archives the WAL that a former master had not archived when it was replaced (protocol.md K18).
+// Package archive archives the WAL that a former master had not archived when it was replaced (protocol.md K18). Both
+// that master and its successor do so, because either may be lost.
 //
 // PostgreSQL would recycle that WAL as a standby (XLogArchiveCheckDone in xlogarchive.c), and a rewind or a base backup
 // would delete it. Start with Archiver.
@@ -43,6 +44,8 @@ type Backlog interface {
 	Archive(ctx context.Context, clusterUID, name, command string) error
 	RemoveIfEmpty(clusterUID string) error
 	PrepareSegments(clusterUID string, own wal.Branch, pad bool) error
+	Inherit(ctx context.Context, clusterUID string, own wal.Branch, from wal.LSN) error
+	FirstUnarchived(clusterUID string, own wal.Branch) (wal.LSN, error)
 }
 
 // Options configures an Archiver.
@@ -52,6 +55,8 @@ type Options struct {
 	Backlog Backlog
 	// Data returns the current cluster data, or nil.
 	Data func() *cluster.ClusterData
+	// KeeperUID is that of this keeper.
+	KeeperUID func() string
 	// Branch returns the history of the running instance, or the zero value.
 	Branch func() wal.Branch
 	// IsPrimary reports whether the instance runs as a primary.
@@ -64,8 +69,12 @@ type Options struct {
 type Archiver struct {
 	opts Options
 
-	mu     sync.Mutex
-	status cluster.ArchiveStatus
+	// inheritedBy is the timeline of the primary that has taken over its predecessor's WAL. Only Run uses it.
+	inheritedBy uint64
+
+	mu             sync.Mutex
+	status         cluster.ArchiveStatus
+	unarchivedFrom wal.LSN
 }
 
 // New returns an Archiver. It does no I/O.
@@ -122,6 +131,7 @@ func (a *Archiver) Run(ctx context.Context) {
 	wg.Go(func() {
 		for mono.Sleep(ctx, interval) {
 			a.prepareSegments(ctx)
+			a.trackUnarchived(ctx)
 		}
 	})
 
@@ -217,7 +227,9 @@ func (a *Archiver) logOutcome(ctx context.Context, failure string, err error) {
 func (a *Archiver) Status() cluster.ArchiveStatus {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.status
+	status := a.status
+	status.UnarchivedFrom = a.unarchivedFrom
+	return status
 }
 
 func (a *Archiver) setStatus(status cluster.ArchiveStatus) {

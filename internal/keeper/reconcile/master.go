@@ -68,7 +68,7 @@ func startMaster(in Input, db *cluster.DB) Step {
 	// same goes for a pgHBA that only the running instance can check, so that the proxies hold their clients meanwhile.
 	run := Run{DB: db, Mode: conf.Primary, Config: in.Renderer(db).Render(conf.Primary, conf.AllUsers)}
 	awaitsStandby := run.Config.Parameters[conf.SyncStandbyNames] != ""
-	if awaitsStandby || !conf.ContainsUserHBA(run.Config, db.Spec.PGHBA) {
+	if awaitsStandby || mayBeRolledBack(in) || !conf.ContainsUserHBA(run.Config, db.Spec.PGHBA) {
 		run.Config = in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
 		run.UsersLockedOut = true
 	}

@@ -145,6 +145,9 @@ func prepareForClients(in Input, db *cluster.DB) Step {
 	if in.State.UsersLockedOut && (len(laggingSyncStandbys(in, db)) > 0 || mayIgnoreFirstList(in)) {
 		access = conf.InternalOnly // the lockout after a start continues (protocol.md K10)
 	}
+	if mayBeRolledBack(in) {
+		access = conf.InternalOnly
+	}
 
 	// After a promotion, the reload replaces the list that no standby can confirm with the real synchronous standbys.
 	// Commits wait until each of those has replayed a record of the new timeline and confirmed them (K5).

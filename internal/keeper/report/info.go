@@ -161,6 +161,12 @@ func (r *Reporter) foreignData(s snapshot.Snapshot, in reconcile.Input) *cluster
 // postgresState returns what is published about the instance.
 func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *cluster.PostgresState {
 	db, observed := s.Stored.DB, s.Instance
+	if assigned := in.DB(); observed.At == 0 && assigned != nil && assigned.UID == db.UID &&
+		assigned.Generation < db.Generation {
+		// The store was restored. Unless Disk shows it a later master, the sentinel would let this keeper apply that spec.
+		return &cluster.PostgresState{}
+	}
+
 	needsResyncDB := s.State.Refusal.NeedsResyncDB
 	st := &cluster.PostgresState{
 		UID:                 db.UID,
@@ -174,6 +180,10 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		RecoveringFromCrash: s.State.Crashes.RecoveringFromCrash,
 		NeedsResync:         needsResyncDB != "" && needsResyncDB == db.UID,
 		UnverifiedStandbys:  s.Instance.Unverified,
+	}
+	if observed.Initialized && !db.Initializing {
+		st.Disk.Timeline = max(observed.Timeline(), observed.LaterTimeline)
+		st.Disk.Primary = !observed.StandbySignal && !observed.RecoverySignal && !observed.BackupLabel
 	}
 	if addWALReset(st, in) {
 		return st

@@ -139,11 +139,12 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Che
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
 			coalesce((select setting from pg_settings where name = $2), ''),
+			exists (select from pg_replication_origin where starts_with(roname, 'pgl_')),
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
 			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`),
 			(`+commitSettingsQuery("'off', 'local', 'false', 'no', '0'")+`), (`+commitSettingsQuery("'remote_apply'")+`)`,
 		pq.Array(cluster.CheckupSettings()), commitguard.Parameter).
-		Scan(&settings, &guard, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
+		Scan(&settings, &guard, &c.Pglogical, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
 	if err != nil {
 		return err
 	}

@@ -11,18 +11,20 @@ type subscription struct {
 	name     string // such as "orders in database shop"
 	database string // as a login needs it
 	enabled  bool
+	ownSlot  string // the name of its slot, unless that is the subscription's name
 }
 
 // selectSubscriptions returns the queryFunc that stores a primary's subscriptions in dest. A standby has none.
 func selectSubscriptions(dest *[]subscription) queryFunc {
 	const query = `
-		select s.oid, format('%I in database %I', subname, datname), login.name, subenabled
+		select s.oid, format('%I in database %I', subname, datname), login.name, subenabled,
+			coalesce(nullif(subslotname, subname), '')
 		from pg_subscription s join pg_database d on d.oid = subdbid,
 			lateral (` + selectLoginNames + ` where oid = subdbid) as login (name)
 		where not pg_is_in_recovery() order by datname, subname`
 	return func(ctx context.Context, conn *sql.Conn) (err error) {
 		*dest, err = queryRows(ctx, conn, query, func(rows *sql.Rows) (s subscription, err error) {
-			err = rows.Scan(&s.oid, &s.name, &s.database, &s.enabled)
+			err = rows.Scan(&s.oid, &s.name, &s.database, &s.enabled, &s.ownSlot)
 			return s, err
 		})
 		return err

@@ -62,6 +62,9 @@ func (c *Client) UpgradeFacts(ctx context.Context, from, to int) (f postgresql.U
 		return f, err
 	}
 	for _, s := range subscriptions {
+		if s.ownSlot != "" {
+			s.name += " with the slot " + s.ownSlot
+		}
 		f.Subscriptions = append(f.Subscriptions, s.name)
 	}
 

@@ -1,6 +1,6 @@
 // Package commitguard loads the commit guard into PostgreSQL. That is a small library which keeps a cancellation from
-// ending a commit's wait for the synchronous standbys, and a subscription from confirming what they lack
-// (protocol.md K45, K46). Only code inside the server can do that, so it is written in C.
+// ending a commit's wait for the synchronous standbys, and subscriptions and sequences from relying on what they lack
+// (protocol.md K45, K46, K50). Only code inside the server can do that, so it is written in C.
 //
 // Start with lib/commit_guard.c. ./build compiles it, and the keeper embeds the result.
 //

@@ -1,6 +1,7 @@
 package pgwal
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -30,8 +31,8 @@ import (
 // backlogReserve is the free space in bytes that copies into a backlog leave for the resync.
 const backlogReserve = 64 << 20
 
-// Backlog holds the WAL files that an instance had not archived when its data was resynced, and the padded copies of
-// its segments (protocol.md K18).
+// Backlog holds the WAL files that an instance had not archived when its data was resynced, those that the master
+// before it had not archived, and the padded copies of its segments (protocol.md K18).
 //
 // Each cluster's backlog is a sibling of the data directory, so that no rewind or base backup affects it. If pg_wal is
 // a symbolic link, the backlog is a link too, and leads to a sibling of pg_wal's target. A Backlog is safe for
@@ -111,6 +112,18 @@ func (b *Backlog) keepFile(clusterUID string, e wal.Entry, master wal.Branch, re
 		return err
 	}
 	return b.takeOver(clusterUID, e.Name)
+}
+
+// add writes a segment to the backlog. It is durable once the backlog is synced.
+func (b *Backlog) add(clusterUID string, segment wal.File, content []byte) error {
+	if err := b.create(clusterUID); err != nil {
+		return err
+	}
+	dir := b.dir(clusterUID)
+	if hasRoom, err := hasRoomFor(segment, dir); !hasRoom {
+		return cmp.Or(err, noRoomError(segment, dir))
+	}
+	return writeLargeFile(dir.Path(segment.Name), bytes.NewReader(content))
 }
 
 // takeOver makes a new file of the backlog durable, and only then lets the instance's archiver ignore the original.

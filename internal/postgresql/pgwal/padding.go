@@ -2,7 +2,6 @@ package pgwal
 
 import (
 	"bytes"
-	"cmp"
 	"os"
 
 	"stolon/internal/postgresql/internal/fileutil"
@@ -26,14 +25,7 @@ func (b *Backlog) keepPadded(clusterUID string, segment wal.File) (kept bool, er
 		return false, err
 	}
 
-	if err := b.create(clusterUID); err != nil {
-		return false, err
-	}
-	dir := b.dir(clusterUID)
-	if hasRoom, err := hasRoomFor(segment, dir); !hasRoom {
-		return false, cmp.Or(err, noRoomError(segment, dir))
-	}
-	if err := writeLargeFile(dir.Path(segment.Name), bytes.NewReader(content)); err != nil {
+	if err := b.add(clusterUID, segment, content); err != nil {
 		return false, err
 	}
 	return true, b.takeOver(clusterUID, segment.Name)

@@ -39,6 +39,7 @@ type Command struct {
 	// Secret is the content of the file SecretPath, which exists only in memory and only for this
 	// command.
 	Secret string
+	Stdin  string
 	Dir    string       // working directory; the keeper's if empty
 	Env    []string     // added to the inherited environment
 	OnLine func(string) // called with each line of output; optional
@@ -187,6 +188,9 @@ func (r *Runner) Run(ctx context.Context, c Command) error {
 	}
 	cmd.Env = append(cmd.Env, c.Env...)
 	cmd.Dir = c.Dir
+	if c.Stdin != "" {
+		cmd.Stdin = strings.NewReader(c.Stdin)
+	}
 	cmd.Stdout, cmd.Stderr = output, output
 	// Without a controlling terminal a password prompt fails instead of blocking.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}

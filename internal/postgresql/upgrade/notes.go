@@ -31,7 +31,7 @@ func upgradeNotes(o postgresql.UpgradeOptions, facts postgresql.UpgradeFacts) (n
 	} else {
 		add("the upgrade drops these logical slots, and the changes that their consumers have not received",
 			facts.LogicalSlots)
-		add("the upgrade disables these subscriptions, and merely enabling them skips rows "+
+		add("the upgrade disables these subscriptions, and removes their slot_name until you repair them "+
 			"(see doc/operations/major_upgrade.md#keeping-subscriptions)", facts.Subscriptions)
 	}
 	add("the upgrade drops these physical slots", slices.DeleteFunc(slices.Clone(facts.PhysicalSlots), isOwn))

@@ -215,7 +215,7 @@ func (u *Upgrader) Undo(ctx context.Context) error {
 
 // Install renames the result of Run to the data directory. The old data shares its files with the new data and must
 // never start again, so Install first removes the old pg_control.
-func (u *Upgrader) Install(context.Context) error {
+func (u *Upgrader) Install(ctx context.Context) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	l := u.layout
@@ -233,7 +233,31 @@ func (u *Upgrader) Install(context.Context) error {
 	if fileutil.Exists(l.DataDir) && !fileutil.Exists(l.NewVersionDir()) {
 		return nil
 	}
+	if layout.MajorOf(old.DataDir) < keepsLogicalStateMajor {
+		if err := u.detachSubscriptions(ctx); err != nil {
+			return err
+		}
+	}
 	return u.rename(l.NewVersionDir(), l.DataDir)
+}
+
+// detachSubscriptions removes the slot names of the new version's subscriptions, so that they can't be enabled. They have
+// lost their tables, and would confirm and discard every change. Their catalog is shared, whereas ALTER SUBSCRIPTION
+// would need a server for each database.
+func (u *Upgrader) detachSubscriptions(ctx context.Context) error {
+	dir := u.layout.NewVersionDir()
+	err := u.programs.Run(ctx, proc.Command{
+		Name: "postgres", Major: layout.MajorOf(dir), Env: u.marker(),
+		Args: []string{
+			"--single", "-D", dir, "-c", "exit_on_error=on", "-c", "shared_preload_libraries=", "-c", proc.NoHugePages,
+			"-c", "session_preload_libraries=", "-c", "default_transaction_read_only=off", "-c", "role=none", "template1",
+		},
+		Stdin: "update pg_catalog.pg_subscription set subslotname = null\n",
+	})
+	if err != nil {
+		return fmt.Errorf("detach the subscriptions from their slots: %w", err)
+	}
+	return nil
 }
 
 // KeepOld renames the stopped data directory to postgres.before-upgrade, where no resync replaces it.

@@ -23,7 +23,7 @@ func liveKeepers(d *draft) []cluster.KeeperInfo {
 	return infos
 }
 
-// storeContradicted reports whether a keeper runs a primary that was elected after the cluster data was written, and
+// storeContradicted reports whether a keeper shows that the master has changed after the cluster data was written, and
 // adds that to what the pass waits for.
 //
 // It means that the store was restored from a backup or swapped. Acting on such cluster data would stop the real master
@@ -34,31 +34,67 @@ func storeContradicted(d *draft) bool {
 		return false
 	}
 
+	var last cluster.KeeperInfo // the keeper of the last master, if that is known
+	var why string
+	var newestTimeline uint64
 	for _, info := range liveKeepers(d) {
 		report := info.PostgresState
-		if report == nil || info.Foreign != nil || !isNewerPrimary(report, master, d.in.Data) {
+		if report == nil || info.Foreign != nil {
 			continue
 		}
-		d.wait(event.Event{Code: event.StoreContradictsData, DB: report.UID, Keeper: info.UID, Why: fmt.Sprintf(
-			"keeper %s runs a primary on timeline %d at %s, but the store names db %s of keeper %s on timeline %d "+
-				"as master: was the store restored or swapped? The sentinel changes nothing until this is resolved",
-			info.UID, report.TimelineID, report.XLogPos, master.UID, master.Spec.KeeperUID, master.Status.TimelineID)})
-		return true
+		timeline := timelineOf(report)
+		switch {
+		case isLaterMaster(report, master, d.in.Data) && timeline >= timelineOf(last.PostgresState):
+			last, why = info, fmt.Sprintf("keeper %s has a primary on timeline %d", info.UID, timeline)
+		case why == "" && info.UID == master.Spec.KeeperUID && hasFollowedSuccessor(report, master):
+			why = fmt.Sprintf("keeper %s has followed another master to timeline %d", info.UID, timeline)
+		}
+		newestTimeline = max(newestTimeline, timeline)
 	}
-	return false
-}
-
-// isNewerPrimary reports whether the report shows a primary of the master's system that is newer than the stored
-// cluster data. For a DB that the store knows, a later generation shows that. For any other, a later timeline does.
-func isNewerPrimary(report *cluster.PostgresState, master *cluster.DB, stored *cluster.ClusterData) bool {
-	isOtherPrimary := report.Healthy && report.Primary && report.UID != master.UID
-	if !isOtherPrimary || report.SystemID != master.Status.SystemID {
+	if why == "" {
 		return false
 	}
-	if db := stored.DBs[report.UID]; db != nil {
-		return report.Generation > db.Generation
+
+	e := event.Event{Code: event.StoreContradictsData, Why: fmt.Sprintf(
+		"%s, but the store names db %s of keeper %s on timeline %d as master: was the store restored or swapped? "+
+			"The sentinel changes nothing until this is resolved",
+		why, master.UID, master.Spec.KeeperUID, master.Status.TimelineID)}
+	if last.UID != "" && timelineOf(last.PostgresState) == newestTimeline {
+		e.DB, e.Keeper = last.PostgresState.UID, last.UID
+	} else {
+		e.Remedy = []event.Action{{Do: "start the keeper of the last master"}}
 	}
-	return report.TimelineID > master.Status.TimelineID
+	d.wait(e)
+	return true
+}
+
+// timelineOf returns the timeline of a keeper's data, or 0 for nil.
+func timelineOf(report *cluster.PostgresState) uint64 {
+	if report == nil {
+		return 0
+	}
+	return max(report.TimelineID, report.Disk.Timeline)
+}
+
+// isLaterMaster reports whether the report shows a primary of the master's system that is newer than the stored cluster
+// data. For a DB that the store knows, a later generation shows that. For any other, a later timeline does, but only if
+// it runs: a replaced master is not started again.
+func isLaterMaster(report *cluster.PostgresState, master *cluster.DB, stored *cluster.ClusterData) bool {
+	if report.UID == master.UID {
+		return false
+	}
+	runs := report.Healthy && report.Primary && report.SystemID == master.Status.SystemID
+	if db := stored.DBs[report.UID]; db != nil {
+		return (runs || report.Disk.Primary) && report.Generation > db.Generation
+	}
+	return runs && report.TimelineID > master.Status.TimelineID
+}
+
+// hasFollowedSuccessor reports whether the data of the master's keeper has become a standby on a later timeline.
+func hasFollowedSuccessor(report *cluster.PostgresState, master *cluster.DB) bool {
+	hasLaterSpec := report.UID != master.UID || report.Generation > master.Generation
+	return master.Spec.Role == cluster.RoleMaster && hasLaterSpec && !report.Disk.Primary &&
+		master.Status.TimelineID > 0 && report.Disk.Timeline > master.Status.TimelineID
 }
 
 // freeze discards the draft and only fences the proxies. The master that the store names would otherwise accept writes

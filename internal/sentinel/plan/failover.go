@@ -43,6 +43,7 @@ func failOver(d *draft, j *judge.Judge, verdict judge.Verdict) {
 		d.wait(waiting...)
 		if winner != nil {
 			recordMasterDeath(d, master)
+			winner.DB.Status.UnarchivedFrom = master.DB.Status.UnarchivedFrom // that master may never return
 			elect(d, c, winner, why)
 			recordCooldowns(d, verdict.Cooldown)
 		}

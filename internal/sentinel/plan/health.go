@@ -166,6 +166,19 @@ func recordPosition(status *cluster.DBStatus, report *cluster.PostgresState) {
 	status.RestartDue = report.RestartDue
 }
 
+// recordUnarchivedWAL records from where the master's successor would have to archive the WAL (protocol.md K18).
+func recordUnarchivedWAL(d *draft) {
+	for uid, db := range d.data.DBs {
+		reported := d.detector.State.Keepers[db.Spec.KeeperUID].Info.Archive.UnarchivedFrom
+		switch {
+		case uid != d.data.Cluster.Status.Master || d.settings.ArchiveMode() != "on":
+			db.Status.UnarchivedFrom = 0
+		case reported != 0 && d.detector.State.Report(db) != nil:
+			db.Status.UnarchivedFrom = reported
+		}
+	}
+}
+
 // recordMasterDeath records the keeper of a suspected master as dead until its next heartbeat, so that the keeper gets
 // no new DB. This is done only at the election, because until then a refutation must leave the master healthy.
 func recordMasterDeath(d *draft, master *election.Member) {

@@ -114,6 +114,7 @@ func Next(in Input, state detector.State) Decision {
 	}
 	recordOutageEnd(d)
 	recordLogicalSlots(d)
+	recordUnarchivedWAL(d)
 
 	switch phase := d.data.Cluster.Status.Phase; {
 	case phase == cluster.Initializing:

@@ -34,6 +34,7 @@ func maintain(d *draft, c *election.Cluster) {
 		reinit(d, c)
 		c = d.members()
 	}
+	updateAutomaticMinimum(d, c)
 	updateSyncStandbys(d, c)
 	adjustStandbyCount(d, c)
 	pointStandbysAtMaster(d)

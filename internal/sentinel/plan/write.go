@@ -52,7 +52,8 @@ func positionsStale(d *draft) bool {
 		if stored == nil {
 			continue
 		}
-		if db.Status.XLogPos != stored.Status.XLogPos || db.Status.OlderWalFile != stored.Status.OlderWalFile {
+		now, was := db.Status, stored.Status
+		if now.XLogPos != was.XLogPos || now.OlderWalFile != was.OlderWalFile || now.UnarchivedFrom != was.UnarchivedFrom {
 			return true
 		}
 	}
@@ -89,6 +90,7 @@ func withoutVolatile(cd *cluster.ClusterData) *cluster.ClusterData {
 			db.ChangeTime = time.Time{}
 			db.Status.XLogPos = 0
 			db.Status.OlderWalFile = ""
+			db.Status.UnarchivedFrom = 0
 			stable.DBs[uid] = &db
 		}
 	}

@@ -163,6 +163,15 @@ func (b backlog) RemoveIfEmpty(clusterUID string) error {
 	return b.next.RemoveIfEmpty(clusterUID)
 }
 
+func (b backlog) Inherit(ctx context.Context, clusterUID string, own wal.Branch, from wal.LSN) error {
+	b.before("Inherit")
+	return b.next.Inherit(ctx, clusterUID, own, from)
+}
+
+func (b backlog) FirstUnarchived(clusterUID string, own wal.Branch) (wal.LSN, error) {
+	return b.next.FirstUnarchived(clusterUID, own)
+}
+
 func (b backlog) PrepareSegments(clusterUID string, own wal.Branch, pad bool) error {
 	b.before("PrepareSegments")
 	return b.next.PrepareSegments(clusterUID, own, pad)

@@ -3,11 +3,15 @@
 // A cancellation ends a commit's wait (SyncRepWaitForLSN in syncrep.c), and the client is told of success. Every
 // cancellation and timeout reaches a backend as SIGINT, whose handler sets QueryCancelPending. So a backend holds that
 // signal back from just before it commits until the commit is complete. The signal then has the effect that it has on a
-// server without standbys, whose commits can't be interrupted either. SIGTERM is never held back: it reports no
-// success, and a shutdown needs it.
+// server without standbys, whose commits can't be interrupted either.
+//
+// A termination ends the wait too. It reports no success, but makes the commit visible, so that a retry succeeds without
+// writing anything. So pg_terminate_backend is held back as well. The SIGTERM of a shutdown or of the keeper is not.
 //
 // Nothing here may raise an error or exit after a commit, which would be a PANIC.
 
+#include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
@@ -17,10 +21,12 @@
 
 static void (*next_utility)(UTILITY_ARGS);
 static void (*next_analysis)(ANALYSIS_ARGS);
+static void (*next_access)(ACCESS_ARGS);
 
 static struct sigaction server_action;  // PostgreSQL's own for SIGINT
 static struct sigaction foreign_action; // the one from before hold, which an extension may have installed
-static volatile sig_atomic_t holding, held;
+static struct sigaction termination;    // PostgreSQL's own for SIGTERM
+static volatile sig_atomic_t holding, held, held_termination;
 
 // A client's query is identified by its start time. These are the query whose statement has just committed, and the one
 // that was cancelled after that. Each is 0 if there is none.
@@ -56,12 +62,49 @@ static void on_sigint(int number, siginfo_t *info, void *context) {
 
 static const struct sigaction guard_action = {.sa_sigaction = on_sigint, .sa_flags = SA_SIGINFO | SA_RESTART};
 
-// Each process sets its handlers after the fork. This replaces that of SIGINT once, before there can be another thread.
+// pg_terminate_backend sends its signal from another child of the postmaster, which may have exited since.
+static bool is_from_backend(const siginfo_t *sender) {
+	if (sender->si_uid != getuid() || sender->si_pid <= 0)
+		return false;
+
+	char path[32] = "/proc/", *end = path + strlen(path), text[128] = "";
+	for (pid_t rest = sender->si_pid; rest > 0; rest /= 10)
+		end++;
+	strcpy(end, "/stat");
+	for (pid_t rest = sender->si_pid; rest > 0; rest /= 10)
+		*--end = '0' + rest % 10;
+
+	int saved = errno, file = open(path, O_RDONLY | O_CLOEXEC);
+	bool is_known = read(file, text, sizeof text - 1) > 0; // the line is "pid (name) state parent …"
+	close(file);
+	bool is_backend = is_known ? atoi(strrchr(text, ')') + 4) == getppid() : kill(sender->si_pid, 0) < 0;
+	errno = saved;
+	return is_backend;
+}
+
+static void on_sigterm(int number, siginfo_t *info, void *context) {
+	pid_t pid = getpid();
+	if (!holding || !is_from_backend(info))
+		termination.sa_sigaction(number, info, context);
+	else if (syscall(SYS_gettid) != pid)
+		syscall(SYS_tgkill, pid, pid, number);
+	else if (awaits_lock(context))
+		termination.sa_sigaction(number, info, context);
+	else
+		held_termination = true;
+}
+
+// Each process sets its handlers after the fork. This replaces them once, before there can be another thread. The workers
+// of subscriptions stay terminable, because their launcher depends on that, and their successors wait instead.
 static void wrap_handler(void) {
 	if (server_action.sa_handler)
 		return;
 	sigaction(SIGINT, NULL, &server_action);
 	sigaction(SIGINT, &guard_action, NULL);
+	if (MyProcPort) {
+		sigaction(SIGTERM, NULL, &termination);
+		sigaction(SIGTERM, &(struct sigaction){.sa_sigaction = on_sigterm, .sa_flags = SA_SIGINFO | SA_RESTART}, NULL);
+	}
 }
 
 static void hold(void) {
@@ -93,6 +136,8 @@ static void release(void) {
 		held = false;
 		raise(SIGINT);
 	}
+	if (held_termination)
+		raise(SIGTERM);
 }
 
 // Each statement of a query is analyzed when its turn has come (exec_simple_query in postgres.c).
@@ -173,9 +218,33 @@ static void verify_event(unsigned event) {
 	previous = event;
 }
 
+// A sequence is logged 32 numbers ahead, and only the transaction that writes this record waits for it (nextval_internal
+// in sequence.c). After a failover, the numbers that other sessions drew meanwhile would be given out again.
+static bool draws_numbers;
+
+static void on_access(ACCESS_ARGS) {
+	draws_numbers |= access == FUNCTION_EXECUTE && object == NEXTVAL;
+	if (next_access)
+		next_access(access, catalog, object, column, arg);
+}
+
+// A commit waits if its transaction has an ID and seems to have written WAL (RecordTransactionCommit in xact.c). Its
+// record then follows that of the sequence.
+static void await_sequences(void) {
+	bool would_wait = synchronous_commit > LOCAL_FLUSH && lists_standbys() && !RecoveryInProgress();
+	if (!would_wait || GetTopTransactionIdIfAny())
+		return;
+	GetTopTransactionId();
+	if (!XactLastRecEnd)
+		XactLastRecEnd = 1;
+}
+
 // Read-only transactions and deferred triggers stay cancellable.
 static void on_transaction(unsigned event, void *arg) {
 	verify_event(event);
+	if (event == PRE_COMMIT && draws_numbers)
+		await_sequences();
+	draws_numbers = false;
 	if (event == PRE_COMMIT && IsLogicalWorker())
 		reload_in_worker();
 
@@ -214,6 +283,8 @@ static void install(void) {
 	ProcessUtility_hook = on_utility;
 	next_analysis = post_parse_analyze_hook;
 	post_parse_analyze_hook = on_analysis;
+	next_access = object_access_hook;
+	object_access_hook = on_access;
 	RegisterXactCallback(on_transaction, NULL);
 
 	DefineCustomBoolVariable("stolon.commit_guard", "Shows that a cancellation can't end a commit's wait for a standby.",

@@ -13,12 +13,14 @@
 #define UTILITY_ARGS struct Node *statement, void *b, void *c, void *d, void *e, void *f, void *g, void *h
 // PostgreSQL 13 passes two arguments, and later versions three.
 #define ANALYSIS_ARGS void *a, void *b, void *c
+#define ACCESS_ARGS unsigned access, unsigned catalog, unsigned object, int column, void *arg
 struct Node;
 
 enum { COMMIT = 0, ABORT = 2, PREPARE = 4, PRE_COMMIT = 5, PRE_PREPARE = 7 }; // XactEvent
 enum { OFF = 0, LOCAL_FLUSH = 1, REMOTE_FLUSH = 3 };                           // SyncCommitLevel
 enum { INTERNAL_CONTEXT = 0, SIGHUP_CONTEXT = 2, SUPERUSER_CONTEXT = 5 };      // GucContext
 enum { WAIT_CLASS = 0x7F000000, WAIT_LOCK = 0x03000000 };                      // of a wait event
+enum { FUNCTION_EXECUTE = 4, NEXTVAL = 1574 };                                 // an ObjectAccessType, and a function
 
 SERVER volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
 SERVER volatile uint32_t InterruptHoldoffCount;
@@ -27,15 +29,18 @@ SERVER struct Port *MyProcPort;
 SERVER struct PortalData *ActivePortal;
 SERVER char *SyncRepStandbyNames;
 SERVER int synchronous_commit;
-SERVER uint64_t XactLastCommitEnd;
+SERVER uint64_t XactLastCommitEnd, XactLastRecEnd;
 SERVER void (*shmem_startup_hook)(void);
 SERVER void (*ProcessUtility_hook)(UTILITY_ARGS);
 SERVER void (*post_parse_analyze_hook)(ANALYSIS_ARGS);
+SERVER void (*object_access_hook)(ACCESS_ARGS);
 
 SERVER void standard_ProcessUtility(UTILITY_ARGS);
 SERVER unsigned CreateCommandTag(struct Node *statement);
 SERVER const char *GetCommandTagName(unsigned tag);
 SERVER uint32_t GetTopTransactionIdIfAny(void);
+SERVER uint32_t GetTopTransactionId(void);
+SERVER bool RecoveryInProgress(void);
 SERVER bool IsSubTransaction(void);
 SERVER int64_t GetCurrentStatementStartTimestamp(void);
 SERVER void RegisterXactCallback(void (*callback)(unsigned event, void *arg), void *arg);
@@ -58,5 +63,6 @@ static inline bool has_server_symbols(void) {
 	       RegisterXactCallback && IsLogicalWorker && XLogFlush && GetFlushRecPtr && SyncRepWaitForLSN &&
 	       assign_synchronous_commit && DefineCustomBoolVariable && &InterruptHoldoffCount && &MyProcPort &&
 	       &ActivePortal && &post_parse_analyze_hook && IsSubTransaction && GetCurrentStatementStartTimestamp &&
-	       SyncRepUpdateSyncStandbysDefined && ProcessConfigFile;
+	       SyncRepUpdateSyncStandbysDefined && ProcessConfigFile && &XactLastRecEnd && &object_access_hook &&
+	       GetTopTransactionId && RecoveryInProgress;
 }

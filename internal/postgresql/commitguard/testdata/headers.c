@@ -4,6 +4,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "catalog/objectaccess.h"
 #include "miscadmin.h"
 #include "parser/analyze.h"
 #include "pgstat.h"
@@ -14,6 +15,7 @@
 #include "storage/ipc.h"
 #include "tcop/pquery.h"
 #include "tcop/utility.h"
+#include "utils/fmgroids.h"
 #include "utils/guc.h"
 #if PG_VERSION_NUM >= 140000
 #include "utils/wait_event.h"
@@ -73,3 +75,9 @@ SAME_VALUE(INTERNAL_CONTEXT, PGC_INTERNAL);
 SAME_VALUE(SIGHUP_CONTEXT, PGC_SIGHUP);
 SAME_VALUE(SUPERUSER_CONTEXT, PGC_SUSET);
 SAME_VALUE(WAIT_LOCK, PG_WAIT_LOCK);
+SAME_VALUE(FUNCTION_EXECUTE, OAT_FUNCTION_EXECUTE);
+#if PG_VERSION_NUM >= 140000
+SAME_VALUE(NEXTVAL, F_NEXTVAL);
+#else
+SAME_VALUE(NEXTVAL, F_NEXTVAL_OID);
+#endif

@@ -13,3 +13,11 @@
     dest: /etc/cron.daily/
     mode: "0755"
   when: stolon_is_database
+
+- name: Copy the cluster data after each change of master
+  ansible.builtin.copy:
+    content: |
+      * * * * * root /etc/cron.daily/stolon-clusterdata --if-moved >/dev/null 2>&1
+    dest: /etc/cron.d/stolon-clusterdata
+    mode: "0644"
+  when: stolon_is_database

@@ -34,8 +34,8 @@ stolon_apt_environment: {DEBIAN_FRONTEND: noninteractive, NEEDRESTART_SUSPEND: "
 
 stolon_debian_versions: {debian 12: "15", debian 13: "17"}
 stolon_debian_packages: >-
-  {{ (['postgresql-' ~ stolon_version, 'cron'] + stolon_extra_packages if stolon_is_database else [])
-     + (['pgbackrest', 'jq', 'ca-certificates'] if stolon_is_database and stolon_has_backups else [])
+  {{ (['postgresql-' ~ stolon_version, 'cron', 'jq'] + stolon_extra_packages if stolon_is_database else [])
+     + (['pgbackrest', 'ca-certificates'] if stolon_is_database and stolon_has_backups else [])
      + (['pgbouncer'] if stolon_has_pgbouncer else [])
      + (['postgresql-client'] if stolon_has_pgbouncer and not stolon_is_database else [])
      + (['prometheus-node-exporter'] if stolon_has_node_exporter else []) }}
