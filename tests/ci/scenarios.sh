@@ -104,6 +104,8 @@ version_scenarios=(
 	# The commit guard uses the server's symbols.
 	TestCancelledCommitKeepsWaiting
 	TestCommitGuardLeavesOtherWorkCancellable
+	TestRetryOfATerminatedCommitWaitsForTheStandby
+	TestNumberOfASequenceWaitsForTheStandby
 	TestLockWaitAfterACommitOfTheSameQueryIsCancellable
 	TestCommitsContinueWithoutAStandbyWhileTheCheckpointerIsBusy
 	TestSubscriptionWithABacklogReadsTheConfiguration

@@ -315,7 +315,7 @@ func TestMajorUpgradeListsAllFindings(t *testing.T) {
 	})
 	u.sql.Query(`create database "ä\b"`)
 	u.sql.Query(`alter database "ä\b" set statement_timeout = 1`)
-	u.run(0, u.args("--dry-run"), "All checks have passed")
+	u.run(0, u.args("--writes=asynchronous", "--dry-run"), "All checks have passed")
 	u.wantCleanedUp()
 
 	// pg_upgrade --check ends at the first of these.
@@ -410,7 +410,7 @@ func TestMajorUpgradeSurvivesKills(t *testing.T) {
 	u := startUpgradable(t, 3, harness.Spec{"failInterval": "10s"})
 	master := u.master()
 
-	ctl, _ := u.holdPgUpgrade()
+	ctl, _ := u.holdPgUpgrade("--writes=wait")
 	status, _, _ := u.RunCtl("", "status", "--format=table")
 	t.Log(status)
 	if !strings.Contains(status, "pg_upgrade is running") || strings.Contains(status, "firewall") ||
@@ -423,7 +423,7 @@ func TestMajorUpgradeSurvivesKills(t *testing.T) {
 	u.wantServing(u.from)
 
 	_ = os.Remove(filepath.Join(u.bin, "held"))
-	ctl, release := u.holdPgUpgrade()
+	ctl, release := u.holdPgUpgrade("--writes=wait")
 	fallback := u.fallback()
 	ctl.Kill()
 	u.Sentinels[0].Kill()
@@ -437,7 +437,8 @@ func TestMajorUpgradeSurvivesKills(t *testing.T) {
 	// The fallback is lost while the cluster goes back to its data.
 	u.writer.Stop()
 	fallback.Freeze()
-	u.run(1, []string{"upgrade", "--rollback", "--yes"}, "the rollback needs the old data of keeper "+fallback.UID)
+	u.run(1, []string{"upgrade", "--rollback", "--yes", "--writes=wait"},
+		"the rollback needs the old data of keeper "+fallback.UID)
 	fallback.KillBoth()
 	fallback.Start()
 	u.AwaitMaster(upgradeTimeout, fallback)

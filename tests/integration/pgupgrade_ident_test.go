@@ -37,13 +37,13 @@ func TestPgIdentThroughMajorUpgradeAndRollback(t *testing.T) {
 	u.writer.Stop()
 	awaitMaps(t, maps, u.Keepers...)
 
-	u.run(0, u.args())
+	u.run(0, u.args("--writes=asynchronous"))
 	u.AwaitHealthy(upgradeTimeout, 2)
 	awaitMaps(t, maps, u.Keepers...)
 	u.Patch(`{"pgIdent":null}`)
 	awaitMaps(t, "", u.Keepers...)
 
-	u.run(0, []string{"upgrade", "--rollback", "--yes"})
+	u.run(0, []string{"upgrade", "--rollback", "--yes", "--writes=asynchronous"})
 	u.AwaitHealthy(upgradeTimeout, 2)
 	u.sql.AwaitQuery(upgradeTimeout, majorVersion, u.from)
 	awaitMaps(t, "", u.Keepers...)

@@ -287,6 +287,7 @@ func TestMajorUpgradeCutoverWithStaleKeeper(t *testing.T) {
 	older := c.Keepers[0]
 	older.SQL().Query("create table notes (at text)")
 	next, first, second := startNext(t, c)
+	next.Patch(`{"synchronousReplication": false}`) // otherwise a standby that has missed a row is not elected
 	startReplication(t, c, connectionStrings(t, c, older, first))
 	second.SQL().AwaitQuery(4*waitTimeout, "select srsubstate::text from pg_subscription_rel", "r")
 

@@ -92,9 +92,9 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 		"logical slots", "consumer in database app", "physical slots: other_site",
 		"busy in database app, idle in database app", "created again: other-site from 127.0.0.1\n",
 	}
-	u.run(0, u.args("--dry-run"), append(warnings, "read the warnings")...)
+	u.run(0, u.args("--writes=asynchronous", "--dry-run"), append(warnings, "read the warnings")...)
 	// The question gets no answer.
-	output := u.run(1, []string{"upgrade", "--to=" + u.to}, "Are you sure")
+	output := u.run(1, []string{"upgrade", "--to=" + u.to, "--writes=asynchronous"}, "Are you sure")
 	if before, _, _ := strings.Cut(output, "Are you sure"); !strings.Contains(before, "consumer in database app") {
 		t.Error("the warnings don't precede the question")
 	}
@@ -102,8 +102,8 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 	// The operator stops only one subscription beforehand.
 	db := "db=" + app.ConnInfo()
 	export := u.shell(documented(t, pgUpgradePage, "stop-subscription"), db, "sub=busy")
-	u.run(1, u.args(), append(warnings, "update_extensions.sql", "Take a new base backup", "ANALYZE has failed",
-		`database "a'=\\": vacuumdb`, "planted")...)
+	u.run(1, u.args("--writes=asynchronous"), append(warnings, "update_extensions.sql", "Take a new base backup",
+		"ANALYZE has failed", `database "a'=\\": vacuumdb`, "planted")...)
 	u.wantServing(u.to)
 	app.AwaitQuery(waitTimeout, "select count(last_analyze) from pg_stat_user_tables", "2")
 	owned.AwaitQuery(waitTimeout, "select count(last_analyze) from pg_stat_user_tables", "1")
@@ -246,6 +246,7 @@ func TestMajorUpgradeWithManySubscriptions(t *testing.T) {
 		u.sql.Query("create subscription " + name + " connection '' publication p with (connect = false)")
 	}
 
-	u.run(1, u.args("--dry-run"), "max_active_replication_origins")
-	u.run(0, u.args("--dry-run", "--set=max_active_replication_origins=11"), "All checks have passed")
+	u.run(1, u.args("--writes=asynchronous", "--dry-run"), "max_active_replication_origins")
+	u.run(0, u.args("--writes=asynchronous", "--dry-run", "--set=max_active_replication_origins=11"),
+		"All checks have passed")
 }

@@ -80,7 +80,7 @@ func TestHostileOwnerGainsNothingFromMajorUpgrade(t *testing.T) {
 	u.writer.Stop()
 	addHostileOwner(t, u.Cluster)
 
-	u.run(0, u.args())
+	u.run(0, u.args("--writes=asynchronous"))
 
 	u.AwaitHealthy(upgradeTimeout, 2)
 	u.master().SQL().AwaitQuery(upgradeTimeout, majorVersion, u.to)

@@ -276,7 +276,7 @@ func TestMajorUpgradeCreatesTheRetentionSlotsAgain(t *testing.T) {
 	t.Parallel()
 	u := startUpgradable(t, 2, harness.Spec{"maxRetainedWal": 1024, "sleepInterval": "2s"})
 	u.AwaitRetained(waitTimeout, cluster.WALConsumer{Keeper: u.master().UID}, u.Keepers...)
-	if out := u.run(0, u.args()); strings.Contains(out, cluster.RetentionSlot) {
+	if out := u.run(0, u.args("--writes=asynchronous")); strings.Contains(out, cluster.RetentionSlot) {
 		t.Error("the upgrade names the retention slot as lost")
 	}
 	u.wantServing(u.to)
