@@ -77,7 +77,7 @@ chaos_beside_models() {
 ci() {
 	timed lint
 	timed scenarios ./tests/crashpoints -seed=1
-	timed with_postgres 18 named_scenarios "${core_scenarios[@]}" TestTextsOfPostgreSQL
+	timed with_postgres 18 named_scenarios "${newest_version_scenarios[@]}"
 	timed with_upgrade 15 18 named_scenarios TestMajorUpgradeWithWaitingWritesAndRollback "${safety_scenarios[@]}"
 	timed transparency 18
 	timed chaos_beside_models
@@ -88,6 +88,7 @@ ci() {
 all() {
 	need cc postgres network jq jdbc drivers chromium procps
 	timed lint
+	timed build_for_macos
 	timed race
 	timed sim
 	timed lease_model

@@ -22,7 +22,18 @@ core_scenarios=(
 	TestToolsOf017ReadTheUpstream
 )
 
-# The scenarios that CI adds to those: each shows a safety rule against behavior of PostgreSQL or of
+# The scenarios that CI repeats with the newest PostgreSQL. The nightly jobs repeat all core scenarios.
+newest_version_scenarios=(
+	TestParametersReachEveryInstance
+	TestSynchronousFailoversLoseNothing
+	TestStandbysFollowWhereverTheWALEnds
+	TestOldMasterReturns
+	TestSwitchoverLosesNothing
+	TestRestoreFromBackup
+	TestTextsOfPostgreSQL
+)
+
+# The scenarios that CI adds to the core scenarios: each shows a safety rule against behavior of PostgreSQL or of
 # the store that the simulator only models.
 safety_scenarios=(
 	TestTimelineFork

@@ -18,7 +18,9 @@ lint_go() {
 	say "golangci-lint, including gofmt"
 	need_tool golangci-lint github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	"$root/.test/bin/golangci-lint" run
+}
 
+build_for_macos() {
 	say "stolonctl for macOS"
 	GOOS=darwin GOARCH=arm64 go build -o /dev/null ./cmd/stolonctl
 }
