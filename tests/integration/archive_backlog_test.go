@@ -227,12 +227,17 @@ func TestSuccessorArchivesWhatALostMasterHadNot(t *testing.T) {
 
 	a.SetWritable(false)
 	fillSegments(master, 3)
-	master.SQL().Query("insert into segments default values")
-	c.AwaitSynchronous(waitTimeout)
-	master.KillBoth()
-	successor := c.AwaitNewMaster(2*waitTimeout, master)
-	awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
+	successor := master
+	for range 2 { // the second successor needs the history file of the first
+		lost := successor
+		lost.SQL().Query("insert into segments default values")
+		c.AwaitSynchronous(waitTimeout)
+		lost.KillBoth()
+		successor = c.AwaitNewMaster(2*waitTimeout, lost)
+		awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
+	}
 
+	c.Patch(`{"minSynchronousStandbys": 0}`)
 	a.SetWritable(true)
 	fillSegments(successor, 1)
 	harness.Await(t, 3*waitTimeout, "the successor has archived everything", func() (string, bool) {
@@ -241,8 +246,8 @@ func TestSuccessorArchivesWhatALostMasterHadNot(t *testing.T) {
 		n := successor.ReadyFiles() + len(kept)
 		return fmt.Sprint(n, " files are left"), n == 0
 	})
-	if got := harness.Restore(t, pitr).Query(countSegments); got != "6" {
-		t.Errorf("%s rows are restored, want 6", got)
+	if got := harness.Restore(t, pitr).Query(countSegments); got != "7" {
+		t.Errorf("%s rows are restored, want 7", got)
 	}
 }
 

@@ -40,7 +40,7 @@ func (v variant) with(more harness.Spec) harness.Spec {
 }
 
 var (
-	byDefault   = variant{"default", nil} // synchronous, with a minimum of 0
+	byDefault   = variant{"default", nil} // synchronous, with a minimum of 0, or of 1 for three keepers
 	asyncOnly   = variant{"async", harness.Spec{"synchronousReplication": false}}
 	syncOnly    = variant{"sync", harness.Spec{"synchronousReplication": true}} // with a minimum of 1
 	asyncRewind = variant{"async rewind", harness.Spec{"synchronousReplication": false, "usePgrewind": true}}

@@ -16,7 +16,7 @@ import (
 func crashBeforeFirstCheckpoint(t *testing.T, statements ...string) (crashed *harness.Keeper, beforePromotion wal.LSN) {
 	t.Helper()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
-		"usePgrewind":  true,
+		"usePgrewind": true, "minSynchronousStandbys": 0, // the successor commits alone
 		"pgParameters": harness.Parameters(map[string]string{"bgwriter_lru_maxpages": "0"}),
 	})})
 	first, standbys := c.Roles()

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -135,10 +134,10 @@ func TestAdviceForStaleClusterDataNamesOnlyTheLastMaster(t *testing.T) {
 			last, standbys := c.Roles()
 			last.SQL().Query("create table rows (n int); " + insert(1))
 
-			running, want := c.Keepers, []string{event.AdoptCommand(last.UID)}
+			running := c.Keepers
 			c.Sentinels[0].Stop()
 			if !isMasterUp {
-				running, want = standbys, nil
+				running = standbys
 				last.KillBoth()
 			}
 			for _, k := range running {
@@ -157,16 +156,25 @@ func TestAdviceForStaleClusterDataNamesOnlyTheLastMaster(t *testing.T) {
 				if len(status.Problems) != 1 || !strings.Contains(status.Problems[0].Text, olderThanDatabases) {
 					return out, false
 				}
-				var adoptions []string
-				for _, action := range status.Problems[0].Remedy {
-					if strings.Contains(action.Command, "stolonctl init") {
-						adoptions = append(adoptions, action.Command)
-					}
-				}
-				return out, slices.Equal(adoptions, want)
+				namesLast := strings.Count(out, `keeperUID\":\"`+last.UID)
+				return out, strings.Count(out, "stolonctl init") == namesLast
 			}
-			harness.Await(t, waitTimeout, "status has one problem", hasOneProblem)
+			awaitAdvice := func() {
+				harness.Await(t, waitTimeout, "status has one problem, and names a last master that runs", func() (string, bool) {
+					out, ok := hasOneProblem()
+					return out, ok && (!isMasterUp || strings.Contains(out, "stolonctl init"))
+				})
+			}
+			awaitAdvice()
 			harness.Consistently(t, 8*time.Second, "status has one problem, also after failInterval", hasOneProblem)
+
+			for _, k := range running {
+				k.Stop()
+			}
+			for _, k := range running {
+				k.Start()
+			}
+			awaitAdvice()
 			untouched(t, c)
 		})
 	}

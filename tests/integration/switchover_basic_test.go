@@ -179,7 +179,8 @@ func TestSwitchoverSurvivesCrashes(t *testing.T) {
 // A standby that is frozen when the master shuts down does not delay the switchover.
 func TestFrozenStandbyDoesNotDelaySwitchover(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil)})
+	spec := defaults(harness.Spec{"minSynchronousStandbys": 0}) // otherwise commits wait until the old master has rejoined
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: spec})
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 	_, standbys := c.Roles()

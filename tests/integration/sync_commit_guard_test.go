@@ -246,7 +246,14 @@ func TestRetryOfATerminatedCommitWaitsForTheStandby(t *testing.T) {
 	n.query("create unique index on rows (n)")
 	sessions := map[int]backend{1: n.connectBackend(), 2: n.connectBackend()}
 	n.must(<-sessions[2].start(harness.StartThread(t)))
+	n.query(`create function terminate_self() returns trigger language plpgsql
+			as 'begin return case when pg_terminate_backend(pg_backend_pid()) then new end; end';
+		create constraint trigger late after insert on rows deferrable initially deferred
+			for each row when (new.n = 3) execute function terminate_self()`)
 	n.listStandby("absent")
+	if err := <-n.connectBackend().start(insert(3)); err == nil {
+		t.Error("a session that was terminated just before its commit has succeeded")
+	}
 
 	var retries []<-chan error
 	for row, b := range sessions {
@@ -291,6 +298,7 @@ func TestNumberOfASequenceWaitsForTheStandby(t *testing.T) {
 	var results []<-chan error
 	for b, statement := range map[backend]string{
 		n.connectBackend(): "select nextval('s')", n.connectBackend(): "select draw()", prepared: "execute p",
+		n.connectBackend(): "select txid_current(), nextval('s')",
 		n.connectBackend(): "begin; savepoint a; select nextval('s'); rollback to a; commit",
 	} {
 		results = append(results, b.start(statement))

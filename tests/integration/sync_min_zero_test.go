@@ -20,7 +20,8 @@ import (
 // startMinZero starts a synchronous cluster with a minimum of 0 and the default timeouts, and a client that writes.
 func startMinZero(t *testing.T, keepers int) (*harness.Cluster, *harness.Writer) {
 	t.Helper()
-	c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: defaults(byDefault.spec)})
+	spec := defaults(harness.Spec{"minSynchronousStandbys": 0})
+	c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: spec})
 	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.Throttle(5 * time.Millisecond)

@@ -168,6 +168,7 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
 	c.AwaitSynchronous(waitTimeout)
 	second.KillBoth()
 	c.AwaitMaster(waitTimeout, first)
+	c.Patch(`{"minSynchronousStandbys": 0}`)
 	first.SQL().Query(insert(2))
 
 	mark := absent.Mark()

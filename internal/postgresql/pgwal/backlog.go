@@ -114,7 +114,7 @@ func (b *Backlog) keepFile(clusterUID string, e wal.Entry, master wal.Branch, re
 	return b.takeOver(clusterUID, e.Name)
 }
 
-// add writes a segment to the backlog. It is durable once the backlog is synced.
+// add writes a file to the backlog. It is durable once the backlog is synced.
 func (b *Backlog) add(clusterUID string, segment wal.File, content []byte) error {
 	if err := b.create(clusterUID); err != nil {
 		return err

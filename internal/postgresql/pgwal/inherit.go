@@ -12,8 +12,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Inherit copies into the backlog the complete segments of earlier timelines that end after from. With archive_mode on,
-// a standby marks each received segment as archived, although its primary may have failed before it archived it
+// Inherit copies into the backlog the files of earlier timelines that were complete only after from. With archive_mode
+// on, a standby marks each received file as archived, although its primary may have failed before it archived it
 // (XLogWalRcvClose in walreceiver.c). own is the history of the instance, which may be running.
 func (b *Backlog) Inherit(ctx context.Context, clusterUID string, own wal.Branch, from wal.LSN) error {
 	b.mu.Lock()
@@ -24,29 +24,40 @@ func (b *Backlog) Inherit(ctx context.Context, clusterUID string, own wal.Branch
 		return err
 	}
 	for _, e := range entries {
-		_, isKnown := own.Left(e.Timeline)
-		if e.Kind != wal.Segment || e.Status != wal.Done || e.End <= from || !isKnown || !own.Contains(e.File) {
+		if e.Status != wal.Done || !isInherited(e.File, own, from) {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := b.inheritSegment(clusterUID, e, own); err != nil {
+		if err := b.inheritFile(clusterUID, e, own); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *Backlog) inheritSegment(clusterUID string, e wal.Entry, own wal.Branch) error {
-	if mayLackPadding(e, own) {
+func isInherited(f wal.File, own wal.Branch, from wal.LSN) bool {
+	i := slices.IndexFunc(own.History, func(h cluster.TimelineHistory) bool { return h.TimelineID == f.Timeline })
+	switch {
+	case i < 0:
+		return false
+	case f.Kind == wal.TimelineHistory: // a restore finds no later timeline without it
+		return i > 0 && own.History[i-1].SwitchPoint >= from
+	default:
+		return f.Kind == wal.Segment && f.End > from && own.Contains(f)
+	}
+}
+
+func (b *Backlog) inheritFile(clusterUID string, e wal.Entry, own wal.Branch) error {
+	if e.Kind == wal.Segment && mayLackPadding(e, own) {
 		if kept, err := b.keepPadded(clusterUID, e.File); kept || err != nil {
 			return err
 		}
 	}
 
 	content, err := os.ReadFile(b.pgWAL.Path(e.Name))
-	if err != nil || !hasOwnAddress(b.pgWAL, e.File) { // the server may have recycled it during the read
+	if err != nil || (e.Kind == wal.Segment && !hasOwnAddress(b.pgWAL, e.File)) { // it may be recycled during the read
 		return fileutil.IgnoreNotExist(err)
 	}
 	if err := b.add(clusterUID, e.File, content); err != nil {

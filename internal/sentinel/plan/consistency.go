@@ -16,11 +16,16 @@ func liveKeepers(d *draft) []cluster.KeeperInfo {
 	var infos []cluster.KeeperInfo
 	observed := d.detector.State.Keepers
 	for _, uid := range cluster.SortedKeys(observed) {
-		if l := d.detector.Keeper(uid); l == detector.Alive || l == detector.Suspect {
+		if isLive(d, uid) {
 			infos = append(infos, observed[uid].Info)
 		}
 	}
 	return infos
+}
+
+func isLive(d *draft, keeperUID string) bool {
+	l := d.detector.Keeper(keeperUID)
+	return l == detector.Alive || l == detector.Suspect
 }
 
 // storeContradicted reports whether a keeper shows that the master has changed after the cluster data was written, and
@@ -37,17 +42,24 @@ func storeContradicted(d *draft) bool {
 	var last cluster.KeeperInfo // the keeper of the last master, if that is known
 	var why string
 	var newestTimeline uint64
-	for _, info := range liveKeepers(d) {
-		report := info.PostgresState
-		if report == nil || info.Foreign != nil {
+	observed, masterTimeline := d.detector.State.Keepers, master.Status.TimelineID
+	if report := d.detector.State.Report(master); report != nil && (report.Primary || report.Disk.Primary) {
+		masterTimeline = max(masterTimeline, timelineOf(report)) // the store may be from before its promotion
+	}
+	for _, uid := range cluster.SortedKeys(observed) {
+		// A later generation stays evidence after its keeper has stopped.
+		info, report := observed[uid].Info, observed[uid].Info.PostgresState
+		if report == nil || info.Foreign != nil || (!isLive(d, uid) && !hasLaterGeneration(report, d.in.Data)) {
 			continue
 		}
 		timeline := timelineOf(report)
+		hasOtherSpec := hasLaterGeneration(report, d.in.Data) || (uid == master.Spec.KeeperUID && report.UID != master.UID)
+		isLaterStandby := hasOtherSpec && !report.Disk.Primary && masterTimeline > 0 && report.Disk.Timeline > masterTimeline
 		switch {
 		case isLaterMaster(report, master, d.in.Data) && timeline >= timelineOf(last.PostgresState):
-			last, why = info, fmt.Sprintf("keeper %s has a primary on timeline %d", info.UID, timeline)
-		case why == "" && info.UID == master.Spec.KeeperUID && hasFollowedSuccessor(report, master):
-			why = fmt.Sprintf("keeper %s has followed another master to timeline %d", info.UID, timeline)
+			last, why = info, fmt.Sprintf("keeper %s has a primary on timeline %d", uid, timeline)
+		case why == "" && isLaterStandby && master.Spec.Role == cluster.RoleMaster:
+			why = fmt.Sprintf("keeper %s has followed another master to timeline %d", uid, timeline)
 		}
 		newestTimeline = max(newestTimeline, timeline)
 	}
@@ -84,17 +96,16 @@ func isLaterMaster(report *cluster.PostgresState, master *cluster.DB, stored *cl
 		return false
 	}
 	runs := report.Healthy && report.Primary && report.SystemID == master.Status.SystemID
-	if db := stored.DBs[report.UID]; db != nil {
-		return (runs || report.Disk.Primary) && report.Generation > db.Generation
+	if stored.DBs[report.UID] != nil {
+		return (runs || report.Disk.Primary) && hasLaterGeneration(report, stored)
 	}
 	return runs && report.TimelineID > master.Status.TimelineID
 }
 
-// hasFollowedSuccessor reports whether the data of the master's keeper has become a standby on a later timeline.
-func hasFollowedSuccessor(report *cluster.PostgresState, master *cluster.DB) bool {
-	hasLaterSpec := report.UID != master.UID || report.Generation > master.Generation
-	return master.Spec.Role == cluster.RoleMaster && hasLaterSpec && !report.Disk.Primary &&
-		master.Status.TimelineID > 0 && report.Disk.Timeline > master.Status.TimelineID
+// hasLaterGeneration reports whether the keeper has applied a generation of its DB that the store doesn't have.
+func hasLaterGeneration(report *cluster.PostgresState, stored *cluster.ClusterData) bool {
+	db := stored.DBs[report.UID]
+	return db != nil && report.Generation > db.Generation
 }
 
 // freeze discards the draft and only fences the proxies. The master that the store names would otherwise accept writes

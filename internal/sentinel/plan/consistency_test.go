@@ -30,10 +30,21 @@ func TestNewerPrimaryContradictsTheStore(t *testing.T) {
 	p.False("the master itself", fixture.MasterIs("a"))
 	p.False("no master", fixture.MasterIs(""))
 	p.False("initializing", initializing)
-	p.False("info of unknown age", fixture.NoHeartbeat("a"))
-	p.False("stopped", fixture.Stopping("a"))
-	p.True("heartbeat about to time out", fixture.After(failInterval))
-	p.False("heartbeat timed out", fixture.After(failInterval+1))
+	p.True("a later generation of a stopped keeper", fixture.Stopping("a"))
+	p.True("a later generation of a silent keeper", fixture.After(failInterval+1))
+	p.False("unknown DB, info of unknown age", unknownDB(2), fixture.NoHeartbeat("a"))
+	p.False("unknown DB, stopped", unknownDB(2), fixture.Stopping("a"))
+	p.True("unknown DB, heartbeat about to time out", unknownDB(2), fixture.After(failInterval))
+	p.False("unknown DB, heartbeat timed out", unknownDB(2), fixture.After(failInterval+1))
+
+	onDisk := func(disk cluster.Disk) fixture.Edit {
+		return func(f *fixture.Cluster) { f.A.Report.Healthy, f.A.Report.Primary, f.A.Report.Disk = false, false, disk }
+	}
+	p.True("a primary that doesn't run", onDisk(cluster.Disk{Timeline: 2, Primary: true}))
+	p.True("a standby on a later timeline", onDisk(cluster.Disk{Timeline: 2}))
+	p.False("a standby on the master's timeline", onDisk(cluster.Disk{Timeline: 1}))
+	p.False("a standby of a master that was promoted since", onDisk(cluster.Disk{Timeline: 2}),
+		func(f *fixture.Cluster) { f.M.Report.Disk = cluster.Disk{Timeline: 2, Primary: true} })
 	p.False("no report", fixture.NoReport("a"))
 }
 

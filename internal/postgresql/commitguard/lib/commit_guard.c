@@ -117,6 +117,8 @@ static void hold(void) {
 		QueryCancelPending = false;
 		held = true;
 	}
+	if (ProcDiePending && MyProcPort) // it would end the wait, so it takes effect before the commit
+		ProcessInterrupts();
 }
 
 // A procedure or VACUUM commits while its portal is active, and stops at its next check for interrupts. Any other commit
@@ -228,11 +230,17 @@ static void on_access(ACCESS_ARGS) {
 		next_access(access, catalog, object, column, arg);
 }
 
+// Whether a statement of the transaction was one that writes. The counter advances only after such a statement.
+static bool has_writing_statement(void) {
+	CommandCounterIncrement();
+	return GetCurrentCommandId(false) > 0;
+}
+
 // A commit waits if its transaction has an ID and seems to have written WAL (RecordTransactionCommit in xact.c). Its
-// record then follows that of the sequence.
+// record then follows that of the sequence. Writes to temporary and unlogged tables go on without a wait.
 static void await_sequences(void) {
 	bool would_wait = synchronous_commit > LOCAL_FLUSH && lists_standbys() && !RecoveryInProgress();
-	if (!would_wait || GetTopTransactionIdIfAny())
+	if (!would_wait || (GetTopTransactionIdIfAny() && (XactLastRecEnd || has_writing_statement())))
 		return;
 	GetTopTransactionId();
 	if (!XactLastRecEnd)

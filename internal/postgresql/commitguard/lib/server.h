@@ -40,6 +40,9 @@ SERVER unsigned CreateCommandTag(struct Node *statement);
 SERVER const char *GetCommandTagName(unsigned tag);
 SERVER uint32_t GetTopTransactionIdIfAny(void);
 SERVER uint32_t GetTopTransactionId(void);
+SERVER void CommandCounterIncrement(void);
+SERVER uint32_t GetCurrentCommandId(bool used);
+SERVER void ProcessInterrupts(void);
 SERVER bool RecoveryInProgress(void);
 SERVER bool IsSubTransaction(void);
 SERVER int64_t GetCurrentStatementStartTimestamp(void);
@@ -64,5 +67,6 @@ static inline bool has_server_symbols(void) {
 	       assign_synchronous_commit && DefineCustomBoolVariable && &InterruptHoldoffCount && &MyProcPort &&
 	       &ActivePortal && &post_parse_analyze_hook && IsSubTransaction && GetCurrentStatementStartTimestamp &&
 	       SyncRepUpdateSyncStandbysDefined && ProcessConfigFile && &XactLastRecEnd && &object_access_hook &&
-	       GetTopTransactionId && RecoveryInProgress;
+	       GetTopTransactionId && RecoveryInProgress && CommandCounterIncrement && GetCurrentCommandId &&
+	       ProcessInterrupts;
 }
