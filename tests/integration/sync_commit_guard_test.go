@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -222,7 +223,12 @@ func TestCommitGuardLeavesOtherWorkCancellable(t *testing.T) {
 		"exists (select from rows)")
 
 	for name, end := range map[string]func(backend){
-		"the SIGTERM of a keeper or a shell": func(b backend) { n.must(unix.Kill(int(b.conn.PID()), unix.SIGTERM)) },
+		"a SIGTERM whose sender has exited": func(b backend) {
+			pid := int(b.conn.PID())
+			n.must(unix.Kill(pid, unix.SIGSTOP))
+			n.must(exec.Command("sh", "-c", fmt.Sprint("kill -TERM ", pid)).Run())
+			n.must(unix.Kill(pid, unix.SIGCONT))
+		},
 		"a fast shutdown": func(backend) {
 			n.must(n.postmaster.Stop(short(t), postgresql.Fast))
 			n.start(nil)
@@ -287,7 +293,8 @@ func TestRetryOfATerminatedCommitWaitsForTheStandby(t *testing.T) {
 func TestNumberOfASequenceWaitsForTheStandby(t *testing.T) {
 	t.Parallel()
 	n := newGuardedNode(t, "a", nil)
-	n.query(`create sequence s; create function draw() returns bigint language plpgsql as 'begin return nextval(''s''); end'`)
+	n.query(`create sequence s;
+		create function draw() returns bigint language plpgsql as 'begin return nextval(''s''); end'`)
 	prepared, unaffected := n.connectBackend(), n.connectBackend()
 	n.must(<-unaffected.start("create temporary table own (n serial)"))
 	n.must(<-unaffected.start("insert into own default values")) // its first use writes WAL for the catalogs

@@ -75,8 +75,8 @@ func nextInUpgrade(in Input) Step {
 	return nil
 }
 
-// mayBeRolledBack reports whether the sentinel would discard the master's data by itself after a failure. Users must not
-// commit there yet, even if they bypass the proxies (protocol.md U2).
+// mayBeRolledBack reports whether the sentinel would discard the master's data by itself after a failure. Users must
+// not commit there yet, even if they bypass the proxies (protocol.md U2).
 func mayBeRolledBack(in Input) bool { return in.Data.Upgrade().In(cluster.UpgradeStarting) }
 
 // runsPgUpgrade reports whether there is an upgrade, and this keeper is the one that runs pg_upgrade for it.

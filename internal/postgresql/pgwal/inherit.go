@@ -66,7 +66,7 @@ func (b *Backlog) inheritFile(clusterUID string, e wal.Entry, own wal.Branch) er
 	return atomicfile.Sync(string(b.dir(clusterUID)))
 }
 
-// FirstUnarchived returns the beginning of the first segment that the backlog or the running primary has yet to archive.
+// FirstUnarchived returns the beginning of the first segment that the backlog or the primary has yet to archive.
 func (b *Backlog) FirstUnarchived(clusterUID string, own wal.Branch) (wal.LSN, error) {
 	entries, err := b.pgWAL.Entries()
 	if err != nil {

@@ -241,9 +241,9 @@ func (u *Upgrader) Install(ctx context.Context) error {
 	return u.rename(l.NewVersionDir(), l.DataDir)
 }
 
-// detachSubscriptions removes the slot names of the new version's subscriptions, so that they can't be enabled. They have
-// lost their tables, and would confirm and discard every change. Their catalog is shared, whereas ALTER SUBSCRIPTION
-// would need a server for each database.
+// detachSubscriptions removes the slot names of the new version's subscriptions, so that they can't be enabled. They
+// have lost their tables, and would confirm and discard every change. Their catalog is shared, whereas ALTER
+// SUBSCRIPTION would need a server for each database.
 func (u *Upgrader) detachSubscriptions(ctx context.Context) error {
 	dir := u.layout.NewVersionDir()
 	err := u.programs.Run(ctx, proc.Command{

@@ -10,8 +10,8 @@ import (
 	"stolon/internal/postgresql/pgwire"
 )
 
-// A client that merely prefers TLS may take an unanswered request for a server without TLS. pgJDBC does so after 5 s, and
-// connects again in clear text. The proxy doesn't terminate TLS, so it can't answer for a master that it doesn't have.
+// A client that merely prefers TLS may take an unanswered request for a server without TLS. pgJDBC does so after 5 s,
+// and connects again in clear text. The proxy doesn't terminate TLS, so it can't answer while it has no master.
 // Instead it refuses that second connection, which it recognizes by its source and its time.
 const (
 	// minTLSWait is how long a request must have been unanswered. A server that works answers sooner.

@@ -9,8 +9,8 @@ import (
 // writes depend on a single one.
 const standbysForMinimum = 2
 
-// updateAutomaticMinimum sets a minSynchronousStandbys that no user has chosen (protocol.md S27). The value is stored in
-// the spec, so that the processes of every version agree on it.
+// updateAutomaticMinimum sets a minSynchronousStandbys that no user has chosen (protocol.md S27). The value is stored
+// in the spec, so that the processes of every version agree on it.
 func updateAutomaticMinimum(d *draft, c *election.Cluster) {
 	if !d.data.Cluster.Status.AutomaticMinimum || !d.settings.Synchronous() {
 		return

@@ -10,10 +10,9 @@
 //
 // Nothing here may raise an error or exit after a commit, which would be a PANIC.
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -62,24 +61,13 @@ static void on_sigint(int number, siginfo_t *info, void *context) {
 
 static const struct sigaction guard_action = {.sa_sigaction = on_sigint, .sa_flags = SA_SIGINFO | SA_RESTART};
 
-// pg_terminate_backend sends its signal from another child of the postmaster, which may have exited since.
+// The processes that have called pg_terminate_backend, in memory that all share. A signal names its sender, but that may
+// have exited since, so the kernel can't tell whether it was a backend.
+enum { TERMINATORS = 1024 };
+static volatile pid_t *terminators;
+
 static bool is_from_backend(const siginfo_t *sender) {
-	if (sender->si_uid != getuid() || sender->si_pid <= 0)
-		return false;
-
-	char path[32] = "/proc/", *end = path + strlen(path), text[128] = "";
-	for (pid_t rest = sender->si_pid; rest > 0; rest /= 10)
-		end++;
-	strcpy(end, "/stat");
-	for (pid_t rest = sender->si_pid; rest > 0; rest /= 10)
-		*--end = '0' + rest % 10;
-
-	int saved = errno, file = open(path, O_RDONLY | O_CLOEXEC);
-	bool is_known = read(file, text, sizeof text - 1) > 0; // the line is "pid (name) state parent …"
-	close(file);
-	bool is_backend = is_known ? atoi(strrchr(text, ')') + 4) == getppid() : kill(sender->si_pid, 0) < 0;
-	errno = saved;
-	return is_backend;
+	return sender->si_pid > 0 && terminators[sender->si_pid % TERMINATORS] == sender->si_pid;
 }
 
 static void on_sigterm(int number, siginfo_t *info, void *context) {
@@ -226,6 +214,8 @@ static bool draws_numbers;
 
 static void on_access(ACCESS_ARGS) {
 	draws_numbers |= access == FUNCTION_EXECUTE && object == NEXTVAL;
+	if (access == FUNCTION_EXECUTE && object == TERMINATE_BACKEND)
+		terminators[getpid() % TERMINATORS] = getpid();
 	if (next_access)
 		next_access(access, catalog, object, column, arg);
 }
@@ -287,6 +277,9 @@ static void install(void) {
 	static bool release_requested;
 	if (next_utility)
 		return;
+	terminators = mmap(NULL, TERMINATORS * sizeof(pid_t), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (terminators == MAP_FAILED)
+		return; // the keeper reports that the guard is missing
 	next_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
 	ProcessUtility_hook = on_utility;
 	next_analysis = post_parse_analyze_hook;

@@ -20,7 +20,7 @@ enum { COMMIT = 0, ABORT = 2, PREPARE = 4, PRE_COMMIT = 5, PRE_PREPARE = 7 }; //
 enum { OFF = 0, LOCAL_FLUSH = 1, REMOTE_FLUSH = 3 };                           // SyncCommitLevel
 enum { INTERNAL_CONTEXT = 0, SIGHUP_CONTEXT = 2, SUPERUSER_CONTEXT = 5 };      // GucContext
 enum { WAIT_CLASS = 0x7F000000, WAIT_LOCK = 0x03000000 };                      // of a wait event
-enum { FUNCTION_EXECUTE = 4, NEXTVAL = 1574 };                                 // an ObjectAccessType, and a function
+enum { FUNCTION_EXECUTE = 4, NEXTVAL = 1574, TERMINATE_BACKEND = 2096 };       // an ObjectAccessType, and functions
 
 SERVER volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
 SERVER volatile uint32_t InterruptHoldoffCount;
