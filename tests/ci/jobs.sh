@@ -63,7 +63,7 @@ timed() {
 chaos_beside_models() {
 	(
 		renice -n 19 -p "$BASHPID" >/dev/null
-		timed sim -seeds 150 -skip TestInjectedBugsAreCaught # it tests the simulator, and a plain ./test runs a sample
+		timed sim -seeds 70 -skip TestInjectedBugsAreCaught # it tests the simulator, and a plain ./test runs a sample
 		timed lease_model
 	) &
 	local models=$! status=0

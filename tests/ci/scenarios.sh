@@ -25,10 +25,7 @@ core_scenarios=(
 # The scenarios that CI repeats with the newest PostgreSQL. The nightly jobs repeat all core scenarios.
 newest_version_scenarios=(
 	TestParametersReachEveryInstance
-	TestSynchronousFailoversLoseNothing
-	TestStandbysFollowWhereverTheWALEnds
-	TestOldMasterReturns
-	TestSwitchoverLosesNothing
+	TestFailover
 	TestRestoreFromBackup
 	TestTextsOfPostgreSQL
 )

@@ -25,15 +25,19 @@ const (
 func (w *Writer) checkStatus(ctx context.Context, c *Cluster) {
 	started := time.Now()
 	var healthySince time.Time
-	for mono.Sleep(ctx, time.Second) {
+	isFailing := func() bool {
 		lastAck, lastErr := w.lastOutcome(started)
-		failing := time.Since(lastAck) >= MaxUnreportedOutage-writerRecovery && !isCausedByTest(lastErr)
+		return time.Since(lastAck) >= MaxUnreportedOutage-writerRecovery && !isCausedByTest(lastErr)
+	}
+	for mono.Sleep(ctx, time.Second) {
+		failsWhileHealthy := isFailing() && c.isShownHealthy(ctx)
 		switch {
-		case !failing || !c.isShownHealthy(ctx):
+		case !failsWhileHealthy || !isFailing(): // the writer may have committed while the status was loaded
 			healthySince = time.Time{}
 		case healthySince.IsZero():
 			healthySince = time.Now()
 		case time.Since(healthySince) >= writerRecovery:
+			lastAck, lastErr := w.lastOutcome(started)
 			c.t.Errorf("the status is healthy, but no row was acknowledged for %s; last error: %v",
 				time.Since(lastAck).Round(time.Second), lastErr)
 			return
