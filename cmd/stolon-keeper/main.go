@@ -18,7 +18,6 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
-	"stolon/internal/postgresql/proc"
 )
 
 func main() {
@@ -100,7 +99,6 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Checkup = pg.client.Checkup
 	k.AsideSize = pg.dataDir.AsideSize
 	k.LastRecord = pg.dataDir.LastRecord
-	k.TCPTraffic = proc.TCPTraffic
 	k.DataDirectory = pg.dataDir
 	k.DataReader = pg.dataDir.Reader
 	k.Upgrader = pg.upgrader

@@ -252,9 +252,6 @@ type PostgresState struct {
 	// Latencies says how long the followers take to confirm WAL, by DB UID. Only a synchronous primary that writes WAL
 	// measures that.
 	Latencies map[string]Latency `json:"latencies,omitempty"`
-	// Traffic describes the connections of the followers in about the last 30 s, by DB UID. It is measured only while one
-	// of the Latencies is high, and is informational.
-	Traffic map[string]Traffic `json:"traffic,omitempty"`
 	// NoSender lists the followers that have no WAL sender on this primary; DB UIDs.
 	NoSender []string `json:"missing,omitempty"`
 	// Behind lists the followers of a synchronous primary that are not known to confirm WAL within MaxJoinDelay; DB UIDs.

@@ -30,29 +30,3 @@ func (l Latency) IsSlow() bool { return l.Lasting >= MinSlowLatency }
 func (l Latency) IsMuchSlowerThan(other Latency) bool {
 	return l.IsSlow() && l.Lasting >= SlowFactor*other.Mean
 }
-
-// Traffic is what the master's kernel has counted on the TCP connection to a standby.
-// Durations are nanoseconds in JSON.
-type Traffic struct {
-	// Duration is the time that the counts cover, or 0 if they began with the connection.
-	Duration time.Duration `json:"duration,omitempty"`
-	// Segments counts the sent segments with data, including retransmissions.
-	Segments uint32 `json:"segments,omitempty"`
-	// Lost counts the signs of a lost segment in either direction: retransmissions that the standby has not reported as
-	// duplicates, and segments of the standby that have arrived out of order. A master that only fails to receive packets
-	// retransmits few, because later ones acknowledge its data too.
-	Lost uint32 `json:"lost,omitempty"`
-	// Bytes is the data that the standby's kernel has acknowledged.
-	Bytes uint64 `json:"bytes,omitempty"`
-	// RoundTrip is the current estimate. Kernels acknowledge segments, so slow processes hardly add to it.
-	RoundTrip time.Duration `json:"roundTrip,omitempty"`
-}
-
-// Since returns the traffic since the same connection had the earlier counts, which was that long ago.
-func (t Traffic) Since(earlier Traffic, elapsed time.Duration) Traffic {
-	t.Duration = elapsed
-	t.Segments -= earlier.Segments
-	t.Lost -= min(t.Lost, earlier.Lost) // a retransmission may have turned out to be needless since
-	t.Bytes -= earlier.Bytes
-	return t
-}

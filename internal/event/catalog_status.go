@@ -93,8 +93,8 @@ var statusProblems = []Definition{
 	{
 		Name: "StandbySlow", Code: "standby-slow", Class: ClassProblem, Severity: Warning,
 		Text:    "a synchronous standby, or every standby, confirms WAL slowly; a note if it has never been much faster",
-		Message: "Standby {keeper} takes {duration} to confirm WAL, {effect}.{cause}",
-		Params:  []string{"keeper", "duration", "effect", "cause"},
+		Message: "Standby {keeper} takes {duration} to confirm WAL, {effect}.",
+		Params:  []string{"keeper", "duration", "effect"},
 	},
 	{
 		Name: "ReplayStalled", Code: "replay-stalled", Class: ClassProblem, Severity: Warning,

@@ -220,7 +220,6 @@ func (k *Keeper) loops() []func(context.Context) {
 	add(true, k.reporter.RunConnectionTests)
 	add(k.opts.MissingExtensions != nil, k.reporter.RunExtensionChecks)
 	add(k.opts.LastRecord != nil, k.reporter.RunDataEndReader)
-	add(k.opts.TCPTraffic != nil, k.reporter.RunTrafficChecks)
 	add(k.opts.RoleHook != nil, k.roleHook.run)
 	return loops
 }

@@ -102,8 +102,6 @@ type Options struct {
 	AsideSize func(ctx context.Context, name string) (uint64, error)
 	// LastRecord is datadir.Reader.LastRecord. It may be nil.
 	LastRecord func(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
-	// TCPTraffic returns the counters of the TCP connections of server processes, by process ID. It may be nil.
-	TCPTraffic func(pids []int) (map[int]cluster.Traffic, error)
 	// Disks measures the instance's disks, and may never return. It may be nil.
 	Disks monitor.MeasureFunc
 	// Tablespaces may be nil.

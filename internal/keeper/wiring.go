@@ -140,7 +140,6 @@ func (k *Keeper) newReporter() *report.Reporter {
 		Checkup:            o.Checkup,
 		AsideSize:          o.AsideSize,
 		LastRecord:         o.LastRecord,
-		TCPTraffic:         o.TCPTraffic,
 		ResyncWithoutAside: o.ResyncWithoutAside,
 		ReplicationLogins:  k.credentials.ReplicationLogins,
 		Monitor:            k.monitor,

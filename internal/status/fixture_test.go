@@ -325,10 +325,7 @@ func (s *fixture) failBaseBackup(fault cluster.SourceFault) {
 	})
 }
 
-// slowDownStandbys makes both standbys slow, with that traffic in 30 s on each connection.
-func (s *fixture) slowDownStandbys(traffic cluster.Traffic) {
+func (s *fixture) slowDownStandbys() {
 	slow := cluster.Latency{Mean: 300 * time.Millisecond, Lasting: 90 * time.Millisecond, Best: time.Millisecond}
-	traffic.Duration = 30 * time.Second
 	s.postgres("keeper0").Latencies = map[string]cluster.Latency{"db1": slow, "db2": slow}
-	s.postgres("keeper0").Traffic = map[string]cluster.Traffic{"db1": traffic, "db2": traffic}
 }

@@ -102,9 +102,8 @@ var suppressions = []suppression{
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: overlapsWith(event.WALMissing)},
 	// The problem of allStandbysDisconnected replaces those of the single standbys.
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: isRepetition},
-	// So does that of allStandbysSlow. If many packets are lost, a standby may get nothing for many seconds.
+	// So does that of allStandbysSlow.
 	{in: always, source: fromStages, code: event.StandbySlow, when: isRepetition},
-	{in: always, source: fromStages, code: event.StandbyWithoutWAL, when: overlapsWith(event.StandbySlow)},
 
 	// blockedWrites uses the master's latest report, which may be newer than the leader's problem.
 	{in: normal | initializing, source: fromLeader, code: event.WritesBlocked},

@@ -124,7 +124,7 @@ func queuedCommits(b *builder, master Keeper) []event.Problem {
 
 	// Other problems report a stall, but blockedWrites needs a sample.
 	isReported := stalled && (s.Cause != cluster.WaitsForStandby || service.State != cluster.Slow)
-	if isReported || s.Idle < cluster.StageCommit.StallTimeout() || b.waitsForNetwork(s) {
+	if isReported || s.Idle < cluster.StageCommit.StallTimeout() {
 		return nil
 	}
 

@@ -74,8 +74,6 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 	switch {
 	case master.IsAbsent():
 		remedy[0].Do = "repair that standby, or start the master's keeper, without which no other standby can replace it"
-	case awaitsConnectedStandby && b.waitsForNetwork(commits):
-		remedy[0].Do = "see the problem that names the network"
 	case awaitsConnectedStandby && commits.AwaitsReplay:
 		remedy = []event.Action{
 			{Do: "find what holds up that standby's replay, in its PostgreSQL's log and in pg_stat_activity"},
@@ -99,8 +97,6 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 func (b *builder) describeSlowConfirmation(commits cluster.Stage) string {
 	text := "commits have waited for " + FormatDuration(commits.Idle)
 	switch keeper := b.Data.KeeperOf(commits.DB); {
-	case b.waitsForNetwork(commits):
-		return text + ", because the network loses or delays packets"
 	case keeper == "":
 		return text
 	case commits.AwaitsReplay:

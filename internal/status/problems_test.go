@@ -55,16 +55,8 @@ func TestOverlappingProblemsAreSuppressed(t *testing.T) {
 			disconnectStandbys(s)
 			s.publishLeaderProblem(event.StandbyWithoutWAL, "repeated")
 		}, []event.Code{event.StandbyWithoutWAL}},
-		"the master loses so many packets that the standbys stall": {func(s *fixture) {
-			s.slowDownStandbys(cluster.Traffic{Segments: 70, Lost: 30, Bytes: 20e3})
-			stallStandbys(s)
-		}, []event.Code{event.StandbySlow}},
-		"the standbys stall although packets arrive": {func(s *fixture) {
-			s.slowDownStandbys(cluster.Traffic{Segments: 70, Bytes: 20e3})
-			stallStandbys(s)
-		}, []event.Code{event.StandbyWithoutWAL, event.StandbyWithoutWAL}},
-		"no packet arrives": {func(s *fixture) {
-			s.slowDownStandbys(cluster.Traffic{Segments: 7, Lost: 7})
+		"slow standbys stall": {func(s *fixture) {
+			s.slowDownStandbys()
 			stallStandbys(s)
 		}, []event.Code{event.StandbyWithoutWAL, event.StandbyWithoutWAL}},
 		"a keeper has lost the master": {func(s *fixture) {
@@ -133,50 +125,6 @@ func TestReinitIsOfferedOnlyWhereNewDataCanHelp(t *testing.T) {
 			if strings.Contains(got, "stolonctl reinit") != tt.reinit || strings.Contains(got, "Make room") != tt.makeRoom {
 				t.Errorf("%s because of %s: got %s, want reinit: %t, make room: %t",
 					symptom, cause, got, tt.reinit, tt.makeRoom)
-			}
-		}
-	}
-}
-
-func TestPacketLossIsNamedBeforeTheDelayIsLasting(t *testing.T) {
-	const (
-		ofMaster  = "the network of the master keeper0"
-		ofLink    = "either may be at fault"
-		ofStandby = "keeper1 has not confirmed"
-	)
-	type link struct {
-		mean           time.Duration
-		segments, lost uint32
-	}
-	const fast, delayed = time.Millisecond, 70 * time.Millisecond
-
-	for name, tt := range map[string]struct {
-		listed, other link
-		want          string
-	}{
-		"heavy loss leaves few segments":    {link{delayed, 3, 2}, link{delayed, 3, 1}, ofMaster},
-		"only the listed one is delayed":    {link{delayed, 40, 15}, link{fast, 40, 9}, ofMaster},
-		"one connection loses packets":      {link{delayed, 40, 15}, link{fast, 40, 0}, ofLink},
-		"the other retransmits needlessly":  {link{delayed, 40, 15}, link{fast, 8, 1}, ofLink},
-		"each has retransmitted once":       {link{delayed, 5, 1}, link{delayed, 5, 1}, ofStandby},
-		"a delay without loss":              {link{delayed, 40, 0}, link{delayed, 40, 0}, ofStandby},
-		"loss that has delayed no standby":  {link{fast, 100, 5}, link{fast, 100, 5}, ofStandby},
-		"a busy connection retransmits few": {link{delayed, 900, 4}, link{delayed, 900, 4}, ofStandby},
-	} {
-		s := newFixture()
-		master := s.postgres("keeper0")
-		master.Latencies = map[string]cluster.Latency{}
-		master.Traffic = map[string]cluster.Traffic{}
-		for db, l := range map[string]link{"db1": tt.listed, "db2": tt.other} {
-			master.Latencies[db] = cluster.Latency{Mean: l.mean, Lasting: fast, Best: fast}
-			master.Traffic[db] = cluster.Traffic{Duration: 12 * time.Second, Segments: l.segments, Lost: l.lost, Bytes: 500}
-		}
-		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
-
-		got := fmt.Sprint(s.build().Problems)
-		for _, cause := range []string{ofMaster, ofLink, ofStandby} {
-			if strings.Contains(got, cause) != (cause == tt.want) {
-				t.Errorf("%s: got %s, want only the cause %q", name, got, tt.want)
 			}
 		}
 	}

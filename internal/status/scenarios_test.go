@@ -349,20 +349,6 @@ var scenarios = []struct {
 			"db2": {Mean: time.Millisecond, Lasting: time.Millisecond, Best: time.Millisecond},
 		}
 	}},
-	{"master_loses_packets", status.Impaired, func(s *fixture) {
-		s.slowDownStandbys(cluster.Traffic{Segments: 120, Lost: 50, Bytes: 20e3})
-	}},
-	{"sync_standby_loses_packets", status.Impaired, func(s *fixture) {
-		s.slowDownStandbys(cluster.Traffic{Segments: 120, Lost: 50, Bytes: 20e3})
-		delete(s.postgres("keeper0").Latencies, "db2")
-		delete(s.postgres("keeper0").Traffic, "db2")
-	}},
-	{"master_overloaded", status.Impaired, func(s *fixture) {
-		s.slowDownStandbys(cluster.Traffic{Segments: 1200, Lost: 4, Bytes: 900e3})
-	}},
-	{"wal_congests_network", status.Impaired, func(s *fixture) {
-		s.slowDownStandbys(cluster.Traffic{Segments: 2e6, Lost: 1e5, Bytes: 3e9})
-	}},
 	{"standbys_distant", status.Healthy, func(s *fixture) {
 		distant := cluster.Latency{Mean: 82 * time.Millisecond, Lasting: 81 * time.Millisecond, Best: 80 * time.Millisecond}
 		s.postgres("keeper0").Latencies = map[string]cluster.Latency{"db1": distant, "db2": distant}

@@ -36,6 +36,8 @@ var retired = map[string]string{
 	"localstate/lastGood/hasHBA":  "lastGood/hba says the same",
 	"keepers/checkup/noArchiving": "status concludes that from the cluster spec",
 	"ext/elections":               "format 1 copied an election's input there, only for support bundles",
+
+	"keepers/postgresState/traffic": "status only guessed from it why standbys are slow",
 }
 
 func isRetired(field string) bool {

@@ -173,7 +173,6 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	state.OlderWalFile = ""
 	state.Delays = nil
 	state.Latencies = nil
-	state.Traffic = nil
 	if len(state.SynchronousStandbys) > 0 { // otherwise the master has no successor until a standby has caught up
 		state.Behind = nil
 	}

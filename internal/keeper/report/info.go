@@ -195,7 +195,6 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 	if hasPublishableSample(s, in.Now) {
 		st.Healthy = true
 		addSample(st, s)
-		st.Traffic = r.traffic.Get()
 		if assigned := in.DB(); assigned != nil {
 			st.LowersLimit = in.Renderer(assigned).LowersLimit()
 		}

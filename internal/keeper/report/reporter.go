@@ -80,8 +80,6 @@ type Options struct {
 	MissingExtensions func(ctx context.Context) ([]string, error)
 	// LastRecord is needed only by RunDataEndReader.
 	LastRecord func(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
-	// TCPTraffic is needed only by RunTrafficChecks.
-	TCPTraffic func(pids []int) (map[int]cluster.Traffic, error)
 	// ReplicationLogins returns a source once for each password that the replication role may have.
 	ReplicationLogins func(postgresql.Source) []postgresql.Source
 
@@ -161,7 +159,6 @@ type Reporter struct {
 	previews      snapshot.Latest[cluster.Results]
 	readEnd       snapshot.Latest[readEnd]
 	lastCheckup   snapshot.Latest[*cluster.Checkup]
-	traffic       snapshot.Latest[map[string]cluster.Traffic]
 	upstreamLogin snapshot.Latest[upstreamErrors]
 	upToDateAt    snapshot.Latest[mono.Time] // when the store last confirmed the view's cluster data
 }
