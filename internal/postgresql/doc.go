@@ -14,6 +14,5 @@
 //
 // Those packages build on proc (processes, utilities and sockets) and pgwire (the startup phase of the protocol, and
 // the authentication methods). conf, wal and tlsfile do no I/O, and implement PostgreSQL's formats and rules.
-// internal/layout lists all files and directories that stolon adds to the data directory and beside it. pgtest
-// simulates an instance for tests.
+// internal/layout lists all files and directories that stolon adds to the data directory and beside it.
 package postgresql

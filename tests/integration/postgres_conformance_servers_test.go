@@ -16,8 +16,8 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/pgtest"
 	"stolon/internal/postgresql/wal"
+	"stolon/tests/lib/pgtest"
 )
 
 // A conformanceServer is a real or a simulated instance in TestConformance.

@@ -12,8 +12,8 @@ import (
 // Postmaster controls the server process. See postmaster.Postmaster.
 //
 // Postmaster, Client and DataDirectory have what all units together need; each unit declares the part that it uses.
-// The methods are documented at their implementations below internal/postgresql, and pgtest has simulated ones. Every
-// call returns when its context ends.
+// The methods are documented at their implementations below internal/postgresql, and tests/lib/pgtest has simulated
+// ones. Every call returns when its context ends.
 type Postmaster interface {
 	SelectVersion(major int)
 

@@ -9,8 +9,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/postgresql/pgtest"
 	"stolon/internal/postgresql/wal"
+	"stolon/tests/lib/pgtest"
 	"stolon/tests/sim/world"
 )
 

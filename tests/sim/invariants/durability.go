@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/pgtest"
+	"stolon/tests/lib/pgtest"
 	"stolon/tests/sim/world"
 )
 

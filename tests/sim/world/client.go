@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"stolon/internal/postgresql/pgtest"
+	"stolon/tests/lib/pgtest"
 	"stolon/tests/sim/rng"
 )
 

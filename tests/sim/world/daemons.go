@@ -10,10 +10,10 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/pgtest"
 	"stolon/internal/proxy"
 	"stolon/internal/sentinel"
 	"stolon/internal/store/kv"
+	"stolon/tests/lib/pgtest"
 )
 
 // Dependencies are the interfaces through which a process sees the world. An injected bug wraps

@@ -11,7 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/pgtest"
+	"stolon/tests/lib/pgtest"
 )
 
 // A Host is the machine of a keeper: what outlives the keeper's process.

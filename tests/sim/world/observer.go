@@ -3,7 +3,7 @@ package world
 import (
 	"time"
 
-	"stolon/internal/postgresql/pgtest"
+	"stolon/tests/lib/pgtest"
 )
 
 // An Observer is notified of everything that happens, at the instant that it happens. Its

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"stolon/internal/postgresql/pgtest"
+	"stolon/tests/lib/pgtest"
 )
 
 // ReadUntilDone reads through a proxy on one session until ctx ends, and with logins also on new ones.

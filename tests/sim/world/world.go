@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/pgtest"
+	"stolon/tests/lib/pgtest"
 	"stolon/tests/sim/rng"
 )
 
