@@ -20,7 +20,7 @@ var purePackages = regexp.MustCompile(`(?m)^internal/\S+`).FindAllString(pureLis
 var pureImports = []string{
 	"bytes", "cmp", "crypto/subtle", "encoding/json", "errors", "fmt", "iter", "maps", "math", "math/bits", "net/netip",
 	"path", "reflect", "regexp", "slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
-	"go.yaml.in/yaml/v3",
+	"encoding/json/jsontext", "encoding/json/v2", "go.yaml.in/yaml/v3",
 	"golang.org/x/text/encoding", "golang.org/x/text/encoding/unicode", "golang.org/x/text/transform",
 }
 

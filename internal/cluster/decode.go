@@ -1,8 +1,9 @@
 package cluster
 
 import (
-	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"math"
@@ -10,32 +11,38 @@ import (
 	"strings"
 )
 
-// Unmarshal is like json.Unmarshal, but its errors name the invalid field, and no Go types. It accepts only values
-// that can be encoded again.
+// Unmarshal is like json.Unmarshal, but its errors name the invalid field, and no Go types.
+//
+// It accepts only values that can be encoded again. Go decodes some times that it refuses to encode, such as one with
+// the offset +24:00, and a process would panic when it writes what it has read.
 func Unmarshal(data []byte, v any) error {
-	err := unmarshalEncodable(data, v)
-	if err == nil {
-		return nil
-	}
-
-	field, fieldErr := invalidField(data, reflect.TypeOf(v).Elem(), "")
-	if mistyped, ok := errors.AsType[*json.UnmarshalTypeError](fieldErr); ok {
-		fieldErr = fmt.Errorf("expected %s, found %s", describeType(mistyped.Type), mistyped.Value)
-	}
-	if field == "" {
-		return cmp.Or(fieldErr, err)
-	}
-	return fmt.Errorf("%s: %w", field, fieldErr)
-}
-
-// unmarshalEncodable is like json.Unmarshal, but fails if the result can't be encoded. Go decodes some times that it
-// refuses to encode, such as one with the offset +24:00, and a process would panic when it writes what it has read.
-func unmarshalEncodable(data []byte, v any) error {
-	if err := json.Unmarshal(data, v); err != nil {
+	err := json.Unmarshal(data, v)
+	if _, isSyntax := errors.AsType[*json.SyntaxError](err); isSyntax {
 		return err
 	}
-	_, err := json.Marshal(v)
-	return cmp.Or(errors.Unwrap(err), err) // without the Go type that json.MarshalerError adds
+
+	// The errors of encoding/json don't say where a type's own method has failed, but those of version 2 do.
+	located := jsonv2.JoinOptions(json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
+	mistyped, isMistyped := errors.AsType[*json.UnmarshalTypeError](err)
+	if err != nil {
+		err = jsonv2.Unmarshal(data, v, located)
+	} else {
+		_, err = jsonv2.Marshal(v, located)
+	}
+	invalid, ok := errors.AsType[*jsonv2.SemanticError](err)
+	if !ok {
+		return err
+	}
+
+	if isMistyped {
+		err = fmt.Errorf("expected %s, found %s", describeType(mistyped.Type), mistyped.Value)
+	} else if invalid.Err != nil {
+		err = invalid.Err
+	}
+	if field := fieldPath(reflect.TypeOf(v), invalid.JSONPointer); field != "" {
+		return fmt.Errorf("%s: %w", field, err)
+	}
+	return err
 }
 
 // describeType says how a value of t is written in JSON.
@@ -67,36 +74,25 @@ func mustMarshal(v any) []byte {
 	return b
 }
 
-// invalidField returns the path and the error of the first field that prevents decoding data into a t,
-// such as dbs["a"].changeTime. It returns path if data is invalid as a whole, and no error if it is valid.
-// encoding/json reports neither keys of maps nor where a type's own UnmarshalJSON failed.
-func invalidField(data []byte, t reflect.Type, path string) (string, error) {
-	err := unmarshalEncodable(data, reflect.New(t).Interface())
-	if err == nil {
-		return "", nil
-	}
-	for t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	var parts map[string]json.RawMessage
-	if json.Unmarshal(data, &parts) != nil {
-		return path, err
-	}
-
-	for _, key := range SortedKeys(parts) {
+// fieldPath returns the field of a t that the pointer refers to, such as dbs["a"].changeTime. It ends at an array.
+func fieldPath(t reflect.Type, pointer jsontext.Pointer) (path string) {
+	for key := range pointer.Tokens() {
+		for t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
 		member, known := memberType(t, key)
 		if !known {
-			continue
+			break
 		}
-		name := strings.TrimPrefix(path+"."+key, ".")
+
 		if t.Kind() == reflect.Map {
-			name = fmt.Sprintf("%s[%q]", path, key)
+			path += fmt.Sprintf("[%q]", key)
+		} else {
+			path += "." + key
 		}
-		if invalid, err := invalidField(parts[key], member, name); err != nil {
-			return invalid, err
-		}
+		t = member
 	}
-	return path, err
+	return strings.TrimPrefix(path, ".")
 }
 
 // memberType returns the type of the member of a map or struct that has this key in JSON.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"strings"
@@ -10,65 +11,47 @@ import (
 )
 
 func readJSON(text []byte) (SpecInput, error) {
-	// The walk ends at the first syntax error, which Unmarshal describes better. But it finds excessive nesting first.
-	walk := jsonWalk{text: text, decoder: json.NewDecoder(bytes.NewReader(text)), line: 1}
-	walk.decoder.UseNumber()
-	if err := walk.value("", 0); errors.Is(err, ErrSpecRefused) {
+	keys, err := jsonKeys(text)
+	if err != nil {
 		return SpecInput{}, err
 	}
 	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
 		return SpecInput{}, describeSyntaxError(text, syntax)
 	}
-	return SpecInput{JSON: quoteParameters(text), keys: walk.keys}, nil
+	return SpecInput{JSON: quoteParameters(text), keys: keys}, nil
 }
 
-// jsonWalk collects the keys of a JSON text, and checks its limits.
-type jsonWalk struct {
-	text    []byte
-	decoder *json.Decoder
-	offset  int64 // where the last token ends
-	line    int   // of the last token
-	keys    []inputKey
-}
-
-func (w *jsonWalk) token() (json.Token, error) {
-	token, err := w.decoder.Token()
-	w.line += bytes.Count(w.text[w.offset:w.decoder.InputOffset()], []byte("\n"))
-	w.offset = w.decoder.InputOffset()
-	return token, err
-}
-
-// value reads the value of the key name, which is inside depth objects or arrays.
-func (w *jsonWalk) value(name string, depth int) error {
-	opening, err := w.token()
-	if _, isContainer := opening.(json.Delim); err != nil || !isContainer {
-		return err
-	}
-	if depth == maxSpecDepth {
-		return tooDeepError(w.line)
-	}
-
-	seen := keySet{}
-	for w.decoder.More() {
-		key := inputKey{parent: name}
-		if opening == json.Delim('{') {
-			token, err := w.token()
-			if err != nil {
-				return err
-			}
-			key.name, _ = token.(string)
-			key.line = w.line
-			if err := seen.add(key); err != nil {
-				return err
-			}
-			w.keys = append(w.keys, key)
+// jsonKeys returns the keys of a JSON text, up to its first syntax error. It refuses a repeated key, and excessive
+// nesting.
+func jsonKeys(text []byte) (keys []inputKey, err error) {
+	decoder := jsontext.NewDecoder(bytes.NewReader(text), json.DefaultOptionsV1())
+	var seen [maxSpecDepth + 1]keySet // by depth
+	var offset int64
+	for line := 1; ; {
+		token, err := decoder.ReadToken()
+		if err != nil {
+			return keys, nil
 		}
-		if err := w.value(key.name, depth+1); err != nil {
-			return err
+		line += bytes.Count(text[offset:decoder.InputOffset()], []byte("\n"))
+		offset = decoder.InputOffset()
+
+		depth := decoder.StackDepth()
+		container, tokens := decoder.StackIndex(depth)
+		switch {
+		case depth == 0:
+			return keys, nil
+		case depth > maxSpecDepth:
+			return nil, tooDeepError(line)
+		case tokens == 0:
+			seen[depth] = keySet{}
+		case container == '{' && tokens%2 == 1:
+			key := inputKey{name: token.String(), parent: decoder.StackPointer().Parent().LastToken(), line: line}
+			if err := seen[depth].add(key); err != nil {
+				return nil, err
+			}
+			keys = append(keys, key)
 		}
 	}
-	_, err = w.token() // the closing bracket
-	return err
 }
 
 // describeSyntaxError says where the error is, and names the mistakes that people often make.
