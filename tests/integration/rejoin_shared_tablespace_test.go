@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/store/kv"
 	"stolon/tests/lib/harness"
 )
 
@@ -246,4 +247,26 @@ func TestOnlyATablespaceWithPermanentRelationsIsRequired(t *testing.T) {
 	must(t, os.Remove(locations["apart"]))
 	must(t, os.Rename(unmounted, locations["apart"]))
 	k.SQL().AwaitQuery(2*waitTimeout, "select count(*) from t", "10001")
+}
+
+// A standby's replay is suspended at each CREATE TABLESPACE until its keeper has checked it (protocol.md K41).
+func TestTablespaceIsReplayedWhileTheClusterDataIsUnusable(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 15 {
+		// Job all runs this.
+		t.Skip("the instances share a machine, so the test needs allow_in_place_tablespaces")
+	}
+	spec := harness.Spec{"pgParameters": harness.Parameters(map[string]string{"allow_in_place_tablespaces": "on"})}
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(spec)})
+	master, standby := pair(c)
+
+	c.Sentinels[0].Stop()
+	mark := standby.Mark()
+	_, err := c.Store.Raw().Commit(t.Context(), nil, []kv.Op{{Key: c.Store.Raw().ClusterDataKey(), Value: []byte("{")}})
+	must(t, err)
+	standby.AwaitLog(waitTimeout, mark, "cluster data can't be used")
+
+	master.SQL().Query("create tablespace apart location ''")
+	master.SQL().Query("create table t tablespace apart as select 1 as n")
+	standby.SQL().AwaitQuery(waitTimeout, "select n from t", "1")
 }

@@ -27,12 +27,16 @@ const (
 	// before the master has claimed the files, and the next statement often fills them.
 	urgentInterval = time.Millisecond
 	urgentPeriod   = time.Second
+
+	// lastCheckTimeout is how long a disk that hangs may delay the keeper's shutdown.
+	lastCheckTimeout = time.Second
 )
 
 // Guard checks the tablespaces of the running instance. See datadir.TablespaceGuard.
 type Guard interface {
 	Check(isMaster bool) (stoppedFor postgresql.SharedTablespace, err error)
 	AwaitLink(ctx context.Context) bool
+	StopSuspending()
 }
 
 // Watcher checks the tablespaces periodically, and at once after a CREATE TABLESPACE.
@@ -45,18 +49,36 @@ type Watcher struct {
 // Run stops a standby that uses the files of another instance, until ctx ends. That can't wait for a step, for the
 // store or for the end of a pause, because those files may be the master's.
 func (w Watcher) Run(ctx context.Context) {
+	ended := make(chan struct{})
+	go func() { // it outlives the keeper's loops if a disk hangs
+		defer close(ended)
+		w.watch(ctx)
+	}()
+
+	<-ctx.Done()
+	select {
+	case <-ended:
+	case <-time.After(lastCheckTimeout):
+	}
+}
+
+// watch makes the checks. Each CREATE TABLESPACE suspends a standby's replay until the next one. So they continue with
+// the last known role while the cluster data is unusable, and the last one follows the end of the suspensions.
+func (w Watcher) watch(ctx context.Context) {
+	var known clusterview.View
 	var urgentUntil mono.Time
-	for ctx.Err() == nil {
-		began, checked := w.Transitions.Clock(), make(chan struct{})
-		go func() { // it outlives the keeper's loops if a disk hangs
-			defer close(checked)
-			if view := w.View(); view.Data != nil { // otherwise the role is unknown
-				w.check(view.MasterDB() != nil)
-			}
-		}()
-		select {
-		case <-checked:
-		case <-ctx.Done():
+	for {
+		began, isLast := w.Transitions.Clock(), ctx.Err() != nil
+		if isLast {
+			w.Guard.StopSuspending()
+		}
+		if view := w.View(); view.Data != nil {
+			known = view
+		}
+		if known.Data != nil {
+			w.check(known.MasterDB() != nil)
+		}
+		if isLast {
 			return
 		}
 

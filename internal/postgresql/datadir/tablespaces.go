@@ -39,6 +39,8 @@ type TablespaceGuard struct {
 
 	// startup suspends a standby's startup process at each new link, or is nil.
 	startup *proc.Suspender
+	// stoppedSuspending reports that StopSuspending was called.
+	stoppedSuspending bool
 	// awaitsStartup reports that the last check has found no server, or a standby without that process.
 	awaitsStartup bool
 	// serverStarted is nil unless the last check has found no server, and AwaitLink has not seen one since.
@@ -80,13 +82,22 @@ func (g *TablespaceGuard) Check(isMaster bool) (stoppedFor postgresql.SharedTabl
 	return stoppedFor, errors.Join(watchErr, err)
 }
 
+// StopSuspending lets replay continue beyond later tablespaces without a check. If it is suspended already, it stays so
+// until the next Check.
+func (g *TablespaceGuard) StopSuspending() {
+	g.stoppedSuspending = true
+	if g.startup != nil {
+		g.startup.Close()
+	}
+}
+
 // watchStartup makes g.startup refer to the current startup process, if the server is a standby.
 func (g *TablespaceGuard) watchStartup(postmaster *proc.Process) (err error) {
 	if g.startup != nil && !g.startup.Alive() {
 		g.startup.Close()
 		g.startup = nil
 	}
-	if g.startup != nil || !fileutil.Exists(g.layout.Path(layout.StandbySignal)) {
+	if g.startup != nil || g.stoppedSuspending || !fileutil.Exists(g.layout.Path(layout.StandbySignal)) {
 		return nil
 	}
 

@@ -12,7 +12,7 @@ import (
 // that itself executes nothing further, however late the caller is scheduled. One goroutine may use a Suspender.
 type Suspender struct {
 	*Process
-	inotify int
+	inotify int // -1 after Close
 	// isExpected reports that a file has appeared since the last Resume. The process may not have stopped yet.
 	isExpected bool
 }
@@ -54,7 +54,8 @@ func (s *Suspender) IsSuspended() bool {
 	if n, _ := unix.Read(s.inotify, make([]byte, 4096)); n > 0 { // it fails if there is no event
 		s.isExpected = true
 	}
-	return s.isExpected && stateOf(s.PID) == "T"
+	// After Close no further stop can follow, and Resume also discards one that is pending.
+	return s.isExpected && (s.inotify < 0 || stateOf(s.PID) == "T")
 }
 
 // Resume continues a process that IsSuspended.
@@ -63,5 +64,10 @@ func (s *Suspender) Resume() error {
 	return s.Signal(unix.SIGCONT)
 }
 
-// Close ends the watch. A process that is suspended stays so.
-func (s *Suspender) Close() { _ = unix.Close(s.inotify) }
+// Close ends the watch. A process that is suspended stays so until Resume. Close may be repeated.
+func (s *Suspender) Close() {
+	_, _ = unix.FcntlInt(uintptr(s.inotify), unix.F_SETFL, unix.O_NONBLOCK) // no event sends a signal from now on
+	s.IsSuspended()                                                         // it reads the events that have
+	_ = unix.Close(s.inotify)
+	s.inotify = -1
+}

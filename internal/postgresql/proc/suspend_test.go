@@ -12,7 +12,7 @@ import (
 
 func TestProcessExecutesNothingAfterItHasCreatedAFile(t *testing.T) {
 	dir := t.TempDir()
-	cmd := exec.Command("sh", "-c", "read line; : >first; : >second")
+	cmd := exec.Command("sh", "-c", "read line; : >first; : >second; read line")
 	cmd.Dir = dir
 	input, err := cmd.StdinPipe()
 	if err != nil {
@@ -58,4 +58,11 @@ func TestProcessExecutesNothingAfterItHasCreatedAFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantSuspendedAfter(second, 2)
+
+	// That keeper stops, and makes a last check.
+	second.Close()
+	wantSuspendedAfter(second, 2)
+	if err := second.Resume(); err != nil || second.IsSuspended() || stateOf(shell.PID) == "T" {
+		t.Errorf("after Close and Resume, got the state %s and %v", stateOf(shell.PID), err)
+	}
 }
