@@ -27,6 +27,7 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -57,6 +58,8 @@ type harness struct {
 	replicationPassword snapshot.Latest[string]
 	// checkup is Options.Checkup.
 	checkup func(context.Context, bool) (cluster.Checkup, error)
+	// lastRecord is Options.LastRecord.
+	lastRecord func(context.Context, wal.LSN) (uint64, wal.LSN, error)
 	// disks is Options.Disks.
 	disks  func(func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error)
 	health *health.Health
@@ -103,7 +106,7 @@ func (h *harness) start() {
 		NewUID:   func() string { return fmt.Sprintf("%04d%04d", h.boots, uids.Add(1)) },
 		Dial:     h.dial,
 		BootUUID: fmt.Sprintf("boot%d", h.boots), Log: zap.New(core), Metrics: h.gauges, StoreTimeout: 5 * time.Second,
-		SwitchoverOnStop: h.onStop, Checkup: h.checkup, Disks: h.disks, Health: h.health,
+		SwitchoverOnStop: h.onStop, Checkup: h.checkup, LastRecord: h.lastRecord, Disks: h.disks, Health: h.health,
 	})
 	if err != nil {
 		h.t.Fatal(err)

@@ -13,8 +13,12 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// dataEndInterval is how often RunDataEndReader checks whether the end of the WAL must be read.
-const dataEndInterval = time.Second
+const (
+	// dataEndInterval is how often RunDataEndReader checks whether the end of the WAL must be read.
+	dataEndInterval = time.Second
+	// dataEndRetryInterval is added after a read has failed.
+	dataEndRetryInterval = 5 * time.Second
+)
 
 // dataVersion changes whenever the WAL of an instance without a source may have changed.
 type dataVersion struct {
@@ -30,7 +34,7 @@ func versionOf(s snapshot.Snapshot) dataVersion {
 	return dataVersion{s.Cluster.Data.Cluster.Status.Master, o.PID, o.State, o.StateTime.Unix(), o.Checkpoint}
 }
 
-// readEnd is the result of RunDataEndReader. end is nil if the WAL has not been read, or is unreadable.
+// readEnd is the result of RunDataEndReader. end is nil if the WAL has not been read.
 type readEnd struct {
 	version dataVersion
 	end     *cluster.DataEnd
@@ -58,14 +62,15 @@ func (r *Reporter) RunDataEndReader(ctx context.Context) {
 			continue
 		}
 
-		o, result := s.Instance, readEnd{version: versionOf(s)}
-		if timeline, position, err := r.opts.LastRecord(ctx, 0); err != nil || position == 0 {
-			r.opts.Log.Debug("cannot read the end of the WAL", zap.Error(err))
-		} else {
-			wasPrimary := !o.StandbySignal || s.Stored.Crash.Happened()
-			result.end = &cluster.DataEnd{SystemID: o.SystemID, Timeline: timeline, Position: position, Primary: wasPrimary}
+		timeline, position, err := r.opts.LastRecord(ctx, 0)
+		if err != nil || position == 0 {
+			r.opts.Log.Debug("cannot read the end of the WAL, retrying", zap.Error(err))
+			mono.Sleep(ctx, dataEndRetryInterval)
+			continue
 		}
-		r.readEnd.Set(result)
+		wasPrimary := !s.Instance.StandbySignal || s.Stored.Crash.Happened()
+		end := &cluster.DataEnd{SystemID: s.Instance.SystemID, Timeline: timeline, Position: position, Primary: wasPrimary}
+		r.readEnd.Set(readEnd{versionOf(s), end})
 		r.opts.Changed.Notify()
 	}
 }
