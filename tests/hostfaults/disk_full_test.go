@@ -117,7 +117,7 @@ func TestFailoverWhenDiskIsTooFullToRestart(t *testing.T) {
 				master,
 				now,
 				"the master's PostgreSQL does not start",
-				"PostgreSQL had failed to start 2 times",
+				"PostgreSQL could not be started",
 				"space left on device", // the keeper or PostgreSQL may notice first
 				"No acknowledged commit.",
 			)

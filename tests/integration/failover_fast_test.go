@@ -228,7 +228,7 @@ func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 				master,
 				now,
 				"the master's PostgreSQL does not start",
-				"PostgreSQL had failed to start",
+				"PostgreSQL could not be started",
 				"No acknowledged commit.",
 			)
 			if text := c.Ctl("history", "--explain", "1"); regexp.MustCompile(`start\s+1\s+times`).MatchString(text) {

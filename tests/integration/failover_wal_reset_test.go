@@ -66,6 +66,10 @@ func TestStandbyReplacesAMasterWhoseWALWasReset(t *testing.T) {
 			for _, k := range append(standbys, old) {
 				k.SQL().AwaitQuery(waitTimeout, countRows, "234")
 			}
+			history := strings.Join(strings.Fields(c.Ctl("history", "--explain", "1")), " ")
+			if want := "could not be started: its WAL was reset with pg_resetwal"; !strings.Contains(history, want) {
+				t.Errorf("got the history %s, want %q", history, want)
+			}
 		})
 	}
 }

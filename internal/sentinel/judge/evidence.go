@@ -214,7 +214,8 @@ func (j *Judge) FailureEvidence() *event.Evidence {
 		add("its keeper had not reported for at least %s", age(j.evidence.keeper.at))
 	}
 	if r := master.Report; r != nil && r.StartFailures > 0 {
-		add("PostgreSQL had failed to start %d times: %s", r.StartFailures, cmp.Or(r.StartError, "see its log"))
+		// The number is no fact: a keeper that won't attempt a start reports cluster.MaxStartFailures.
+		add("PostgreSQL could not be started: %s", cmp.Or(r.StartError, "see its log"))
 	}
 
 	if s := j.Detector.State.Suspicion; j.Detector.Suspected(master.DB) {

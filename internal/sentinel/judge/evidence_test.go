@@ -27,9 +27,9 @@ func TestFailureEvidenceFacts(t *testing.T) {
 		edit         fixture.Edit
 		want, absent string
 	}{
-		{fixture.All(), "its keeper reported 100ms earlier that PostgreSQL was running", "failed to start"},
+		{fixture.All(), "its keeper reported 100ms earlier that PostgreSQL was running", "could not be started"},
 		{fixture.All(), "standby ka reported 100ms earlier that it received nothing", "was open"},
-		{down, "that PostgreSQL did not answer", "failed to start"},
+		{down, "that PostgreSQL did not answer", "could not be started"},
 		{fixture.All(down, crash), "that PostgreSQL had crashed", "did not answer"},
 		{fixture.NoHeartbeat("m"), "had not reported for at least 100ms", "its keeper reported"},
 		{fixture.All(down, fixture.Stopping("m")), "100ms earlier that it was stopped normally", "PostgreSQL"},
@@ -106,7 +106,7 @@ func TestFailureEvidenceListsEveryObserver(t *testing.T) {
 	got := judged(f).FailureEvidence()
 	want := []string{
 		"its keeper reported 3.1s earlier that PostgreSQL did not answer",
-		"PostgreSQL had failed to start 2 times: no space",
+		"PostgreSQL could not be started: no space",
 		"keeper kb had lost it 1.1s earlier (exited), and no process refuted its 3 suspicions",
 		"proxy p reported 1.1s earlier that the master accepted new clients",
 		"proxy q reported 100ms earlier that it could not reach the master",
