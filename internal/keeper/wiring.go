@@ -90,7 +90,6 @@ func (k *Keeper) createComponents() (err error) {
 		Snapshots:     k.snapshots,
 		DegradedDisks: k.disks.Degraded,
 		WALSaturated:  k.disks.WALSaturated,
-		UpToDateAt:    func() mono.Time { return k.reporter.UpToDateAt() },
 		Changed:       k.statusChanged,
 
 		StandbyAwaitedSince: func() mono.Time { return k.reporter.StandbyAwaitedSince() },

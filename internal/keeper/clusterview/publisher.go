@@ -255,6 +255,7 @@ func (p *Publisher) write(ctx context.Context, requireCurrentData bool) error {
 		return fmt.Errorf("publish keeper info: %w", err)
 	}
 	if requireCurrentData && view.Data != nil {
+		p.opts.Cluster.recordUpToDate()
 		p.opts.UpToDate()
 	}
 

@@ -62,6 +62,13 @@ func (r *Reader) View() View {
 	return r.view
 }
 
+func (r *Reader) recordUpToDate() {
+	now := r.log.Clock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.view.UpToDateAt = now
+}
+
 // Store returns the client through which the Reader reads.
 func (r *Reader) Store() *store.Client { return r.store }
 

@@ -33,6 +33,8 @@ type View struct {
 	Registered bool
 	// FencedAt is when the proxies were last seen to become fenced.
 	FencedAt mono.Time
+	// UpToDateAt is when the store last confirmed that Data is current, by accepting a heartbeat. It is zero before that.
+	UpToDateAt mono.Time
 
 	Switchover *cluster.Switchover // in progress; nil if there is none
 	Requests   store.Requests

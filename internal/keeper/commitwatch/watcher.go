@@ -46,8 +46,6 @@ type Options struct {
 	WALSaturated func() bool
 	// StandbyAwaitedSince is report.Reporter.StandbyAwaitedSince.
 	StandbyAwaitedSince func() mono.Time
-	// UpToDateAt returns when the store last confirmed the keeper's cluster data.
-	UpToDateAt func() mono.Time
 	// Changed is notified when the Evidence has changed.
 	Changed mono.Signal
 }
@@ -161,7 +159,7 @@ func (w *Watcher) input(t *tracker) input {
 		instance:       s.Instance,
 		failInterval:   settings.FailInterval.Duration,
 		routed:         isRoutedMaster && !s.Cluster.Switchover.Stops(),
-		storeLost:      now.Sub(w.opts.UpToDateAt()) > storeTimeout,
+		storeLost:      now.Sub(s.Cluster.UpToDateAt) > storeTimeout,
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
 		walSaturated:   w.opts.WALSaturated(),
 

@@ -160,7 +160,6 @@ type Reporter struct {
 	readEnd       snapshot.Latest[readEnd]
 	lastCheckup   snapshot.Latest[*cluster.Checkup]
 	upstreamLogin snapshot.Latest[upstreamErrors]
-	upToDateAt    snapshot.Latest[mono.Time] // when the store last confirmed the view's cluster data
 }
 
 // New returns a Reporter. It does no I/O.

@@ -14,23 +14,19 @@ import (
 // are not fenced.
 func (r *Reporter) ServeHealth(mux *http.ServeMux) {
 	health.ServeRoles(mux,
-		func() string { return whyNotPrimary(r.opts.Snapshots.Load(), r.upToDateAt.Get(), r.opts.Clock()) },
+		func() string { return whyNotPrimary(r.opts.Snapshots.Load(), r.opts.Clock()) },
 		func(maxLag uint64) string { return whyNotReplica(r.opts.Snapshots.Load(), maxLag, r.opts.Clock()) })
 }
 
 // RecordUpToDate records that the view's cluster data is current.
 func (r *Reporter) RecordUpToDate() {
-	r.upToDateAt.Set(r.opts.Clock())
 	r.Metrics.RecordClusterData()
 	r.Activity.UpdateHealth() // a step may outlast the readiness
 }
 
-// UpToDateAt returns the time of the last RecordUpToDate, or zero.
-func (r *Reporter) UpToDateAt() mono.Time { return r.upToDateAt.Get() }
-
 // whyNotPrimary returns "" if the instance accepts writes, and proxies forward their clients to it.
-func whyNotPrimary(s snapshot.Snapshot, upToDateAt, now mono.Time) string {
-	switch {
+func whyNotPrimary(s snapshot.Snapshot, now mono.Time) string {
+	switch upToDateAt := s.Cluster.UpToDateAt; {
 	case s.MasterDB() == nil:
 		return "this keeper doesn't have the master"
 	case !s.Cluster.Data.IsMasterRouted():
