@@ -74,6 +74,7 @@ linters:
             - "**/internal/keeper/report/**"
             - "**/internal/keeper/snapshot/**"
             - "**/internal/keeper/monitor/**"
+            - "**/internal/keeper/disks/**"
             - "**/internal/keeper/masterwatch/**"
             - "**/internal/keeper/commitwatch/**"
             - "**/internal/keeper/clusterview/**"

@@ -22,6 +22,7 @@ import (
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/commitwatch"
+	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
@@ -47,7 +48,7 @@ type Keeper struct {
 
 	reader      *clusterview.Reader
 	monitor     *monitor.Monitor
-	disks       *monitor.Disks
+	disks       *disks.Monitor
 	masterWatch *masterwatch.Watcher
 	commitWatch *commitwatch.Watcher
 	credentials *credentials

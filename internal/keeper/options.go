@@ -16,6 +16,7 @@ import (
 	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/commitwatch"
+	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
@@ -103,7 +104,7 @@ type Options struct {
 	// LastRecord is datadir.Reader.LastRecord. It may be nil.
 	LastRecord func(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	// Disks measures the instance's disks, and may never return. It may be nil.
-	Disks monitor.MeasureFunc
+	Disks disks.MeasureFunc
 	// Tablespaces may be nil.
 	Tablespaces tablespace.Guard
 	// Files are those in DataDir.

@@ -7,6 +7,7 @@ import (
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/commitwatch"
+	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
@@ -83,7 +84,7 @@ func (k *Keeper) createComponents() (err error) {
 		Changed:     k.statusChanged,
 	})
 	k.archiver.CountBacklog(k.stored.State().Origin.ClusterUID)
-	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
+	k.disks = disks.New(k.transitions, k.reader, o.Disks, k.statusChanged)
 	k.commitWatch = commitwatch.New(commitwatch.Options{
 		Transitions:   k.transitions,
 		Client:        o.Client,

@@ -40,9 +40,9 @@ type Options struct {
 	Transitions *log.Transitions
 	Client      Client
 	Snapshots   snapshot.Source
-	// DegradedDisks is monitor.Disks.Degraded.
+	// DegradedDisks is disks.Monitor.Degraded.
 	DegradedDisks func(servesWrites bool) []cluster.DegradedDisk
-	// WALSaturated is monitor.Disks.WALSaturated.
+	// WALSaturated is disks.Monitor.WALSaturated.
 	WALSaturated func() bool
 	// StandbyAwaitedSince is report.Reporter.StandbyAwaitedSince.
 	StandbyAwaitedSince func() mono.Time

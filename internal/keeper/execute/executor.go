@@ -29,6 +29,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/report"
@@ -95,7 +96,7 @@ type Options struct {
 	Cluster   *clusterview.Reader
 	Publisher *clusterview.Publisher
 	Monitor   *monitor.Monitor
-	Disks     *monitor.Disks
+	Disks     *disks.Monitor
 	Stored    *statefile.Store
 	// State has the initial state. Only the Executor may set it afterwards.
 	State     *snapshot.Latest[reconcile.State]

@@ -8,7 +8,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/retention"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
@@ -30,7 +30,7 @@ type retainer struct {
 	}
 	reader      *clusterview.Reader
 	snapshots   snapshot.Source
-	disks       *monitor.Disks
+	disks       *disks.Monitor
 	memory      *memory
 	transitions *log.Transitions
 

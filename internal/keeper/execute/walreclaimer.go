@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/report"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -23,7 +23,7 @@ type checkpointer interface {
 // next one. The checkpoint is not a step, because it may take minutes.
 type walReclaimer struct {
 	client   checkpointer
-	disks    *monitor.Disks
+	disks    *disks.Monitor
 	log      *zap.Logger
 	released mono.Signal
 }

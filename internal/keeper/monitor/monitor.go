@@ -1,12 +1,12 @@
 // Package monitor observes the PostgreSQL instance of a keeper: its state and WAL position, which
-// standbys are in sync, whether it accepts connections, and the health of its disks.
+// standbys are in sync, and whether it accepts connections.
 //
-// The monitor changes nothing: its interfaces have only methods that read. Disks writes only its own test files.
+// The monitor changes nothing: its interfaces have only methods that read.
 //
 // Start with Monitor.Refresh, and with postgresql.Observation for its result. Each sample passes through trackers that
 // remember what earlier samples have shown: insync.go, followers.go, catchup.go, latency.go, progress.go,
 // stuck_replay.go, stages.go and upstream.go. probe.go tests new connections. The keeper's steps wait for observations
-// with await.go, and record what they do with change.go. Disks is independent of the Monitor.
+// with await.go, and record what they do with change.go.
 package monitor
 
 import (

@@ -18,8 +18,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/commitwatch"
+	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/masterwatch"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -84,7 +84,7 @@ type Options struct {
 	ReplicationLogins func(postgresql.Source) []postgresql.Source
 
 	Monitor      Monitor
-	Disks        *monitor.Disks
+	Disks        *disks.Monitor
 	MasterWatch  *masterwatch.Watcher
 	Commits      func() commitwatch.Evidence
 	Dependencies *health.DependencyWatcher

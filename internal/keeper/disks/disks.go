@@ -1,14 +1,17 @@
-package monitor
+// Package disks measures the free space and the fsync latency of an instance's disks, and concludes which of them are
+// full, fail or hang (protocol.md F1). It writes only its own test files.
+//
+// Start with Monitor.Run. health.go has the state of one disk, saturation.go distinguishes a busy disk from one that
+// hangs, and rate.go measures a slow one.
+package disks
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
@@ -19,20 +22,20 @@ import (
 )
 
 const (
-	// diskInterval is the time between two measurements of the disks.
-	diskInterval = 5 * time.Second
-	// diskHangTimeout is how long a test write may take before its disk counts as hanging, unless that disk is saturated.
-	// Only the ticks of diskInterval check it, so it ends just before the second tick after the write began.
-	diskHangTimeout = 2*diskInterval - time.Second
+	// interval is the time between two measurements of the disks.
+	interval = 5 * time.Second
+	// hangTimeout is how long a test write may take before its disk counts as hanging, unless that disk is saturated.
+	// Only the ticks of interval check it, so it ends just before the second tick after the write began.
+	hangTimeout = 2*interval - time.Second
 )
 
 // MeasureFunc measures the disks of an instance. See datadir.Reader.MeasureDisks.
 type MeasureFunc = func(begin func(path string, written postgresql.WriteCounter)) ([]postgresql.Disk, error)
 
-// Disks monitors the free space and the fsync latency of the instance's disks. A write to a hung disk
-// can't be interrupted, so measurements run in a goroutine that nothing waits for. There is at most one such goroutine.
+// Monitor measures the disks. A write to a hung disk can't be interrupted, so measurements run in a goroutine that
+// nothing waits for. There is at most one such goroutine.
 // Degraded, WALSaturated and Volumes may be called concurrently with Run.
-type Disks struct {
+type Monitor struct {
 	transitions *log.Transitions
 	reader      *clusterview.Reader
 	measure     MeasureFunc
@@ -48,10 +51,10 @@ type Disks struct {
 	volumes   []cluster.Volume                   // of the last completed measurement; replaced, never modified
 }
 
-// NewDisks returns a monitor of the disks. If measure is nil, it reports none. changed is notified
+// New returns a monitor of the disks. If measure is nil, it reports none. changed is notified
 // when the result of Degraded changes.
-func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure MeasureFunc, changed mono.Signal) *Disks {
-	return &Disks{
+func New(t *log.Transitions, reader *clusterview.Reader, measure MeasureFunc, changed mono.Signal) *Monitor {
+	return &Monitor{
 		transitions: t, reader: reader, measure: measure, changed: changed, metrics: newDiskMetrics(),
 		counters: map[string]postgresql.WriteCounter{}, rates: map[string]*writeRate{},
 		saturated: map[string]*saturation{},
@@ -60,14 +63,14 @@ func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure MeasureFun
 
 // Degraded lists the disks that are not healthy. servesWrites reports that the instance is a primary whose clients
 // can log in and commit.
-func (d *Disks) Degraded(servesWrites bool) []cluster.DegradedDisk {
+func (d *Monitor) Degraded(servesWrites bool) []cluster.DegradedDisk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return degradedDisks(d.health, servesWrites)
 }
 
 // Volumes returns the latest measurements.
-func (d *Disks) Volumes() []cluster.Volume {
+func (d *Monitor) Volumes() []cluster.Volume {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	volumes := slices.Clone(d.volumes)
@@ -86,11 +89,11 @@ type measurement struct {
 }
 
 // Run measures the disks until ctx ends.
-func (d *Disks) Run(ctx context.Context) {
+func (d *Monitor) Run(ctx context.Context) {
 	if d.measure == nil {
 		return
 	}
-	ticker := time.NewTicker(diskInterval)
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 
 	pending := d.startMeasurement() // nil while none is running
@@ -111,7 +114,7 @@ func (d *Disks) Run(ctx context.Context) {
 	}
 }
 
-func (d *Disks) startMeasurement() <-chan measurement {
+func (d *Monitor) startMeasurement() <-chan measurement {
 	result := make(chan measurement, 1) // the goroutine may outlive Run
 	go func() {
 		disks, err := d.measure(d.setCurrent)
@@ -123,7 +126,7 @@ func (d *Disks) startMeasurement() <-chan measurement {
 
 // setCurrent records that the previous call has returned, and that one for the disk at path begins. written is nil
 // unless that is the test write. path is "" after the last disk.
-func (d *Disks) setCurrent(path string, written postgresql.WriteCounter) {
+func (d *Monitor) setCurrent(path string, written postgresql.WriteCounter) {
 	now := d.transitions.Clock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -140,7 +143,7 @@ func (d *Disks) setCurrent(path string, written postgresql.WriteCounter) {
 
 // recordMeasurement updates the health of the disks. It forgets those that are gone, such as the disk
 // of a dropped tablespace.
-func (d *Disks) recordMeasurement(m measurement) {
+func (d *Monitor) recordMeasurement(m measurement) {
 	if m.err != nil {
 		d.transitions.Logger.Debug("some disks could not be measured", zap.Error(m.err))
 	}
@@ -170,7 +173,7 @@ func (d *Disks) recordMeasurement(m measurement) {
 
 // detectHang is called while a measurement has not returned. It records the disk as slow or hanging if the current call
 // has timed out, and as working again if the disk has turned out to be only saturated.
-func (d *Disks) detectHang() {
+func (d *Monitor) detectHang() {
 	now := d.transitions.Clock()
 	d.mu.Lock()
 	d.observeSaturation(now)
@@ -185,7 +188,7 @@ func (d *Disks) detectHang() {
 	var measured cluster.DiskState
 	waited, isUnknown := now.Sub(call.began), call.device.written() == 0
 	switch {
-	case waited < diskHangTimeout:
+	case waited < hangTimeout:
 	case isUnknown && waited < d.reader.View().Settings().SlowDiskTimeout():
 		measured = cluster.DiskSlow
 	case isUnknown || !isSaturated:
@@ -209,7 +212,7 @@ func (d *Disks) detectHang() {
 
 // update replaces the state of all disks, and logs the changes. It is the only writer of that state, and only
 // the goroutine of Run calls it. That goroutine may therefore read the state without the lock.
-func (d *Disks) update(health map[string]diskHealth, volumes []cluster.Volume) {
+func (d *Monitor) update(health map[string]diskHealth, volumes []cluster.Volume) {
 	d.mu.Lock()
 	previous := d.health
 	d.health = health
@@ -241,38 +244,4 @@ func degradedDisks(health map[string]diskHealth, servesWrites bool) []cluster.De
 		}
 	}
 	return degraded
-}
-
-// diskMetrics are described in doc/reference/metrics.md.
-type diskMetrics struct {
-	free, size, degraded *prometheus.GaugeVec
-	fsync                *prometheus.HistogramVec
-}
-
-func newDiskMetrics() diskMetrics {
-	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
-	}
-	return diskMetrics{
-		free: gauge("stolon_keeper_disk_free_bytes",
-			"Free space of a disk that holds the instance's data, WAL, log or a tablespace.", "path"),
-		size: gauge("stolon_keeper_disk_size_bytes",
-			"Size of a disk that holds the instance's data, WAL, log or a tablespace.", "path"),
-		degraded: gauge("stolon_keeper_disk_degraded",
-			"1 while the disk is in this state: full, fails, slow or hangs.", "path", "state"),
-		fsync: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "stolon_keeper_disk_fsync_seconds",
-			Help:    "How long the disk took to store a new block.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9),
-		}, []string{"path"}),
-	}
-}
-
-// Register registers the metrics of the disks, unless r is nil.
-func (d *Disks) Register(r prometheus.Registerer) error {
-	if r == nil {
-		return nil
-	}
-	m := d.metrics
-	return errors.Join(r.Register(m.free), r.Register(m.size), r.Register(m.degraded), r.Register(m.fsync))
 }

@@ -1,4 +1,4 @@
-package monitor
+package disks
 
 import (
 	"cmp"

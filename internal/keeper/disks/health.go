@@ -1,4 +1,4 @@
-package monitor
+package disks
 
 import (
 	"stolon/internal/cluster"
@@ -26,7 +26,7 @@ type diskHealth struct {
 
 // Next returns the health after a measurement with the given result; "" is a good one.
 //
-// DiskSlow and DiskHanging need no repetition, because the write has already lasted for diskHangTimeout. They also end
+// DiskSlow and DiskHanging need no repetition, because the write has already lasted for hangTimeout. They also end
 // with the first good result: when a write returns, or when the disk turns out to be only saturated.
 func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	if measured == "" {
@@ -53,7 +53,7 @@ func isWaiting(state cluster.DiskState) bool {
 }
 
 // isUnwritable returns cluster.DegradedDisk.Unwritable: whether the disk keeps the instance from serving, which can
-// cause a failover (protocol.md F1). servesWrites is as for Disks.Degraded.
+// cause a failover (protocol.md F1). servesWrites is as for Monitor.Degraded.
 func (h diskHealth) isUnwritable(servesWrites bool) bool {
 	switch {
 	case !h.writeFailed:

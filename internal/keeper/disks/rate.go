@@ -1,4 +1,4 @@
-package monitor
+package disks
 
 import (
 	"time"
@@ -16,7 +16,7 @@ const (
 
 // observeRate begins to measure the rate of the current disk if its test write waits, and ends that if the write has
 // returned without waiting. The caller must hold d.mu.
-func (d *Disks) observeRate(now mono.Time, hasReturned bool) {
+func (d *Monitor) observeRate(now mono.Time, hasReturned bool) {
 	call := d.current
 	waits := now.Sub(call.began) >= minRateWait
 	switch {

@@ -1,4 +1,4 @@
-package monitor
+package disks
 
 import (
 	"slices"
@@ -82,7 +82,7 @@ type pendingCall struct {
 }
 
 // WALSaturated reports whether the disk of the instance's WAL is saturated.
-func (d *Disks) WALSaturated() bool {
+func (d *Monitor) WALSaturated() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.observeSaturation(d.transitions.Clock())
@@ -91,7 +91,7 @@ func (d *Disks) WALSaturated() bool {
 
 // observeSaturation updates d.saturated: it removes the disks whose saturation has ended, and adds the disk of the
 // current call if that call waits while its device may advance. The caller must hold d.mu.
-func (d *Disks) observeSaturation(now mono.Time) {
+func (d *Monitor) observeSaturation(now mono.Time) {
 	for path, s := range d.saturated {
 		if s.device.observe(now) == stall.Stuck || s.promptWrites >= promptWritesAfterLoad {
 			delete(d.saturated, path)
@@ -108,7 +108,7 @@ func (d *Disks) observeSaturation(now mono.Time) {
 }
 
 // observeEndOfCall updates d.saturated when the current call has returned. The caller must hold d.mu.
-func (d *Disks) observeEndOfCall(now mono.Time) {
+func (d *Monitor) observeEndOfCall(now mono.Time) {
 	call := d.current
 	wasPrompt := call.isWrite && now.Sub(call.began) < minQueueWait
 	if s := d.saturated[call.path]; s != nil && wasPrompt {
