@@ -76,7 +76,7 @@ linters:
             - "**/internal/keeper/monitor/**"
             - "**/internal/keeper/disks/**"
             - "**/internal/keeper/masterwatch/**"
-            - "**/internal/keeper/commitwatch/**"
+            - "**/internal/keeper/commits/**"
             - "**/internal/keeper/clusterview/**"
             - "!$test"
           deny:

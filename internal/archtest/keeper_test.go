@@ -14,7 +14,7 @@ import (
 // keeperWriters are the keeper's packages that may change the instance or files. doc/internals/architecture.md says
 // what each may touch.
 var keeperWriters = []string{
-	"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile", "internal/keeper/commitwatch",
+	"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile", "internal/keeper/commits",
 	"internal/keeper/tablespace",
 }
 

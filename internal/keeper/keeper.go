@@ -21,7 +21,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/commitwatch"
+	"stolon/internal/keeper/commits"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
@@ -50,7 +50,7 @@ type Keeper struct {
 	monitor     *monitor.Monitor
 	disks       *disks.Monitor
 	masterWatch *masterwatch.Watcher
-	commitWatch *commitwatch.Watcher
+	commits     *commits.Watcher
 	credentials *credentials
 	archiver    *archive.Archiver
 	grantor     *grantor
@@ -206,7 +206,7 @@ func (k *Keeper) loops() []func(context.Context) {
 
 	// These loops change the instance or its files beside the steps, in the limited ways that their comments state.
 	add(true, k.executor.RunUnblocker, k.executor.RunCheckpoints, k.executor.RunRetention, k.credentials.run)
-	add(true, k.commitWatch.Run)
+	add(true, k.commits.Run)
 	add(k.opts.Upgrader != nil, k.executor.RunUpgradeTasks)
 	add(k.opts.Backlog != nil, k.archiver.Run)
 	tablespaces := tablespace.Watcher{Guard: k.opts.Tablespaces, View: k.reader.View, Transitions: k.transitions}

@@ -15,7 +15,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
-	"stolon/internal/keeper/commitwatch"
+	"stolon/internal/keeper/commits"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
@@ -38,7 +38,7 @@ type Postmaster interface {
 
 // Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
 type Client interface {
-	commitwatch.Client
+	commits.Client
 	execute.Client
 	monitor.Client
 	report.Client

@@ -6,7 +6,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/commitwatch"
+	"stolon/internal/keeper/commits"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
@@ -85,15 +85,14 @@ func (k *Keeper) createComponents() (err error) {
 	})
 	k.archiver.CountBacklog(k.stored.State().Origin.ClusterUID)
 	k.disks = disks.New(k.transitions, k.reader, o.Disks, k.statusChanged)
-	k.commitWatch = commitwatch.New(commitwatch.Options{
+	k.commits = commits.New(commits.Options{
 		Transitions:   k.transitions,
 		Client:        o.Client,
+		Prober:        o.Prober,
 		Snapshots:     k.snapshots,
 		DegradedDisks: k.disks.Degraded,
 		WALSaturated:  k.disks.WALSaturated,
 		Changed:       k.statusChanged,
-
-		StandbyAwaitedSince: func() mono.Time { return k.reporter.StandbyAwaitedSince() },
 	})
 	k.grantor = newGrantor(o, k.snapshots)
 	k.roleHook = &roleHook{hook: o.RoleHook, snapshots: k.snapshots, log: k.log}
@@ -145,7 +144,8 @@ func (k *Keeper) newReporter() *report.Reporter {
 		Monitor:            k.monitor,
 		Disks:              k.disks,
 		MasterWatch:        k.masterWatch,
-		Commits:            k.commitWatch.Evidence,
+		Commits:            k.commits.Latest,
+		CatalogLocked:      k.commits.CatalogLocked,
 		Dependencies:       o.Dependencies,
 		ServingProxies:     k.grantor.servingProxies,
 		ServiceEnd:         k.grantor.serviceEnd,
@@ -169,7 +169,6 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 		DataDirectory:      o.DataDirectory,
 		Upgrader:           o.Upgrader,
 		Dial:               o.Dial,
-		Prober:             o.Prober,
 		Credentials:        k.credentials,
 		Grants:             k.grantor,
 		Archiver:           k.archiver,
@@ -184,7 +183,7 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 		Wake:               k.wakeExecutor,
 		Published:          published,
 		Changed:            k.statusChanged,
-		BackendsHang:       k.commitWatch.BackendsHang,
+		BackendsHang:       k.commits.BackendsHang,
 		Liveness:           o.Health.Loop("converge"),
 		Transitions:        k.transitions,
 	})
@@ -192,7 +191,7 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 
 func (k *Keeper) onSample() {
 	k.wakeMasterWatch.Notify()
-	k.commitWatch.OnSample()
+	k.commits.OnSample()
 	k.executor.OnSample()
 }
 

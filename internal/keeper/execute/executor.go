@@ -87,7 +87,6 @@ type Options struct {
 	Client        Client
 	DataDirectory DataDirectory
 	Upgrader      Upgrader
-	Prober        PeerProber // may be nil
 	Dial          func(ctx context.Context, address string) (net.Conn, error)
 	Credentials   Credentials
 	Grants        Grants

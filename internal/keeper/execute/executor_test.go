@@ -30,8 +30,7 @@ func reachableMethods(t reflect.Type) []string {
 func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 	allowed := map[string][]string{
 		"unblocker": {
-			"CancelRecoveryConflicts", "LockWait", "ProbePeer", "ResumeReplay", "TerminateBackend", "TerminateClients",
-			"TerminateWALSender", "WakeRecovery",
+			"CancelRecoveryConflicts", "ResumeReplay", "TerminateClients", "TerminateWALSender", "WakeRecovery",
 		},
 		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
 		"reclaimer": {"Checkpoint"},

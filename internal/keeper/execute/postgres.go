@@ -61,8 +61,6 @@ type Client interface {
 	RequestStandbyFeedback(ctx context.Context) error
 	TerminateStaleWALSenders(ctx context.Context) (bool, error)
 	TerminateWALSender(ctx context.Context, pid int) error
-	LockWait() postgresql.LockWait
-	TerminateBackend(b postgresql.Backend) bool
 	CancelRecoveryConflicts(ctx context.Context) (int, error)
 	TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error)
 	ResumeReplay(ctx context.Context) error

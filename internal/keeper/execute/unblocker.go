@@ -5,15 +5,12 @@ import (
 	"errors"
 	"net"
 	"strconv"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
-	"stolon/internal/keeper/snapshot"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -34,13 +31,8 @@ type recoveryWaker interface {
 	WakeRecovery(ctx context.Context) error
 }
 
-// PeerProber tests whether PostgreSQL responds on another keeper's machine. See client.Client.ProbePeer.
-type PeerProber interface {
-	ProbePeer(ctx context.Context, peer postgresql.Source, accepted func()) error
-}
-
 // unblocker executes reconcile.Unblock after each sample. It has its own goroutine, because the loop may be in a step
-// that waits for replay, or may be waiting for the store. It also runs watchMaintenance.
+// that waits for replay, or may be waiting for the store.
 type unblocker struct {
 	process recoveryWaker
 	sql     interface {
@@ -48,17 +40,12 @@ type unblocker struct {
 		CancelRecoveryConflicts(ctx context.Context) (int, error)
 		TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error)
 		TerminateWALSender(ctx context.Context, pid int) error
-		LockWait() postgresql.LockWait
-		TerminateBackend(b postgresql.Backend) bool
 	}
 	dial        func(ctx context.Context, address string) (net.Conn, error)
-	prober      PeerProber // may be nil
 	reader      *clusterview.Reader
 	inputs      inputSource
 	transitions *log.Transitions
 	sampled     mono.Signal
-	lockedAt    *snapshot.Latest[mono.Time] // report.Progress.CatalogLockedAt
-	standbyWait *snapshot.Latest[report.StandbyWait]
 
 	acceptingSince mono.Time // since when the lost upstream has accepted connections; zero if it doesn't
 	lastAccepted   mono.Time
@@ -69,10 +56,6 @@ type unblocker struct {
 
 // run returns when ctx ends. It only logs failures, because the next sample leads to another attempt.
 func (u *unblocker) run(ctx context.Context) {
-	var watch sync.WaitGroup
-	defer watch.Wait()
-	watch.Go(func() { u.watchMaintenance(ctx) })
-
 	for {
 		select {
 		case <-ctx.Done():

@@ -31,7 +31,6 @@ func New(o Options) *Executor {
 		unblocker: &unblocker{
 			process: o.Postmaster, sql: o.Client, dial: o.Dial,
 			reader: o.Cluster, inputs: w.inputs, transitions: o.Transitions, sampled: mono.NewSignal(),
-			prober: o.Prober, lockedAt: &w.Progress.CatalogLockedAt, standbyWait: &w.Progress.StandbyWait,
 		},
 		tasks: &upgradeTasks{
 			programs: o.Upgrader, credentials: o.Credentials, reader: o.Cluster, inputs: w.inputs,

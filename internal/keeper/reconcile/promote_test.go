@@ -3,11 +3,8 @@ package reconcile
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/mono"
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -310,35 +307,6 @@ func TestStandbyWhoseReplayMayBeStuckIsNotSignaled(t *testing.T) {
 	in.Observed.LockedWithoutReceiver, in.Observed.RecoverySegment = true, "000000010000000000000003"
 	if address := NextUnblock(in).Reconnect; address != "" {
 		t.Errorf("a locked standby is made to reconnect to %s", address)
-	}
-}
-
-func TestResponseToALockedCatalog(t *testing.T) {
-	in := standby(func(*Input) {})
-	timeout := in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout()
-	vacuum := postgresql.LockWait{Maintenance: []postgresql.Backend{{PID: 1}}}
-	for name, tt := range map[string]struct {
-		found      postgresql.LockWait
-		waited     time.Duration
-		pauseID    string
-		answeredAt mono.Time
-		want       LockResponse
-	}{
-		"before the timeout":  {found: vacuum, waited: timeout - 1, want: AwaitStandby},
-		"maintenance waits":   {found: vacuum, waited: timeout, want: TerminateMaintenance},
-		"during a pause":      {found: vacuum, waited: timeout, pauseID: "1", want: ReportLock},
-		"a transaction block": {waited: timeout, want: ReportLock},
-
-		"the standbys answer": {found: vacuum, waited: timeout, answeredAt: in.Now, want: AwaitSlowStandby},
-		"they have stopped": {
-			found: vacuum, waited: timeout, answeredAt: in.Now.Add(-timeout), want: TerminateMaintenance,
-		},
-		"replay takes too long": {found: vacuum, waited: time.Hour, answeredAt: in.Now, want: TerminateMaintenance},
-	} {
-		in.PauseID = tt.pauseID
-		if got := RespondToLock(in, tt.found, tt.waited, tt.answeredAt); got != tt.want {
-			t.Errorf("%s: got response %d, want %d", name, got, tt.want)
-		}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -147,64 +146,6 @@ func (s Standstill) Observe(in Input, step Unblock) (Standstill, *postgresql.Ter
 		return s, nil
 	}
 	return s, &postgresql.Termination{Replayed: step.Replaying, Lasted: standstillTimeout, MayKill: step.MayKill}
-}
-
-// LockResponse is what the master's keeper does while it waits for a lock, and commits wait for a synchronous standby.
-//
-// A commit keeps its locks while it waits. If it has locked a system catalog, the keeper can neither sample the
-// instance nor replace the standby, so the wait would never end (protocol.md K21).
-type LockResponse int
-
-// The responses.
-const (
-	AwaitStandby         LockResponse = iota // the standby may still confirm the commits
-	AwaitSlowStandby                         // likewise, and the master counts as only slow meanwhile
-	TerminateMaintenance                     // terminate the commands of LockWait.Maintenance, which change no rows
-	ReportLock                               // the operator must end the wait
-)
-
-// slowStandbyFactor is how many times failInterval a commit that has locked a catalog may wait for a slow standby.
-const slowStandbyFactor = 3
-
-// StandbysToProbe returns the standbys whose answers would show that the commits in found only wait for a slow one,
-// or nil if nothing could show that.
-//
-// A flush or a replay on a standby's busy disk can delay a commit for longer than silenceTimeout. Without a session,
-// the keeper doesn't know for which standby it waits. So all of them must be connected and answer.
-func StandbysToProbe(in Input, found postgresql.LockWait) (standbys []postgresql.Source) {
-	db := in.DB()
-	if db == nil || found.Streaming < len(db.Spec.Followers) {
-		return nil
-	}
-
-	for _, uid := range db.Spec.Followers {
-		follower := in.Data.DBs[uid]
-		if follower == nil {
-			return nil
-		}
-		standbys = append(standbys, postgresql.Source{Host: follower.Status.ListenAddress, Port: follower.Status.Port})
-	}
-	return standbys
-}
-
-// RespondToLock returns the response once a commit has waited that long (protocol.md K21). answeredAt is when all of
-// StandbysToProbe last answered, or zero.
-func RespondToLock(in Input, found postgresql.LockWait, waited time.Duration, answeredAt mono.Time) LockResponse {
-	if in.Data == nil {
-		return AwaitStandby
-	}
-	settings := in.Data.Cluster.Spec.Settings()
-	standbysAnswer := !answeredAt.IsZero() && in.Now.Sub(answeredAt) < settings.EffectiveSilenceTimeout()
-
-	switch {
-	case standbysAnswer && waited < slowStandbyFactor*settings.FailInterval.Duration:
-		return AwaitSlowStandby
-	case waited < settings.EffectiveSilenceTimeout():
-		return AwaitStandby
-	case in.paused() || len(found.Maintenance) == 0:
-		return ReportLock
-	}
-	return TerminateMaintenance
 }
 
 // stopsStuckReplay reports whether a standby is restarted to unblock its replay. Normally the keeper ends a pause or a

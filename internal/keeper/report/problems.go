@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -13,10 +12,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
-
-// catalogLockedDuration is how long a locked catalog is reported after it was last seen. It is seen only while a query
-// or a login of the keeper waits, and up to 5 s pass between two logins.
-const catalogLockedDuration = 10 * time.Second
 
 var (
 	// publicValue matches parameter values that are not secrets, unless they are an extension's: booleans, and
@@ -71,7 +66,7 @@ func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 		add(event.NoWALSender, fmt.Sprintf("all %d WAL senders (max_wal_senders) are in use, "+
 			"so no further standby or backup can connect", len(sample.Standbys)))
 	}
-	if at := r.CatalogLockedAt.Get(); !at.IsZero() && r.opts.Clock.Since(at) < catalogLockedDuration {
+	if r.opts.CatalogLocked() {
 		found = append(found, event.CatalogLocked.Problem())
 	}
 	if s.Instance.LoginsBlocked {

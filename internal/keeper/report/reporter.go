@@ -17,7 +17,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
-	"stolon/internal/keeper/commitwatch"
+	"stolon/internal/keeper/commits"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/snapshot"
@@ -83,11 +83,12 @@ type Options struct {
 	// ReplicationLogins returns a source once for each password that the replication role may have.
 	ReplicationLogins func(postgresql.Source) []postgresql.Source
 
-	Monitor      Monitor
-	Disks        *disks.Monitor
-	MasterWatch  *masterwatch.Watcher
-	Commits      func() commitwatch.Evidence
-	Dependencies *health.DependencyWatcher
+	Monitor       Monitor
+	Disks         *disks.Monitor
+	MasterWatch   *masterwatch.Watcher
+	Commits       func() commits.Evidence
+	CatalogLocked func() bool
+	Dependencies  *health.DependencyWatcher
 	// ServingProxies, ServiceEnd and Archive return the fields of cluster.KeeperInfo with these names.
 	ServingProxies func() []string
 	ServiceEnd     func() cluster.ServiceEnd
@@ -117,23 +118,8 @@ type Progress struct {
 	Retention snapshot.Latest[cluster.Retention]
 	// SlotError is "" unless a change of the slots has failed repeatedly.
 	SlotError snapshot.Latest[string]
-	// CatalogLockedAt is when the keeper last decided on reconcile.ReportLock, or zero.
-	CatalogLockedAt snapshot.Latest[mono.Time]
-	// StandbyWait is from when it last decided on reconcile.AwaitSlowStandby.
-	StandbyWait snapshot.Latest[StandbyWait]
 	// Upgrade is the keeper's result in the last phase of an upgrade in which it had a part, or nil.
 	Upgrade snapshot.Latest[*cluster.UpgradeProgress]
-}
-
-// StandbyWait is a wait of commits that keep a system catalog locked, for a standby that is alive.
-type StandbyWait struct{ Since, SeenAt mono.Time }
-
-// StandbyAwaitedSince returns when the current StandbyWait began, or zero if there is none.
-func (r *Reporter) StandbyAwaitedSince() mono.Time {
-	if wait := r.StandbyWait.Get(); r.opts.Clock.Since(wait.SeenAt) < catalogLockedDuration {
-		return wait.Since
-	}
-	return 0
 }
 
 // StepFailure is the last failure of a step. It lasts until a step of that name succeeds, or there is none to execute.

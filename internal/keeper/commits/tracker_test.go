@@ -1,4 +1,4 @@
-package commitwatch
+package commits
 
 import (
 	"context"
@@ -16,7 +16,7 @@ var errHangs = errors.New("the test doesn't return")
 // A symptom changes the input of each second.
 type symptom func(*input)
 
-func commits(in *input)  { in.instance.CommitMark++ }
+func commit(in *input)   { in.instance.CommitMark++ }
 func flushes(in *input)  { in.instance.Position++ }
 func lwLock(in *input)   { in.instance.AwaitsLWLock = true }
 func noStore(in *input)  { in.storeLost = true }
@@ -73,12 +73,12 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 	}{
 		{"idle", nil, nil, 0, CommitsUnknown},
 		{"one sample shows a wait", []symptom{briefWait}, nil, 0, CommitsUnknown},
-		{"overloaded, and clients commit", []symptom{lwLock, awaitsStandby, commits, confirms}, nil, 0, CommitsCompleting},
+		{"overloaded, and clients commit", []symptom{lwLock, awaitsStandby, commit, confirms}, nil, 0, CommitsCompleting},
 		{"a doubt is refuted", []symptom{lwLock}, nil, 4, CommitsCompleting},
 		{"the test hangs", []symptom{lwLock}, errHangs, 1, CommitsStalled},
 		{"the samples hang too", []symptom{timesOut}, errHangs, 1, CommitsStalled},
 		{"WAL without commits", []symptom{lwLock, confirms}, errHangs, 1, CommitsStalled},
-		{"clients cancel their waits", []symptom{awaitsStandby, commits}, errHangs, 1, CommitsStalled},
+		{"clients cancel their waits", []symptom{awaitsStandby, commit}, errHangs, 1, CommitsStalled},
 		{"the test is queued behind a bulk load", []symptom{awaitsStandby, confirms}, errHangs, 1, CommitsQueued},
 		{"it is queued behind flushes", []symptom{lwLock, awaitsWAL, flushes}, errHangs, 1, CommitsQueued},
 		{"it is queued behind one long flush", []symptom{lwLock, awaitsWAL, awaitsIO, saturated}, errHangs, 1, CommitsQueued},
@@ -100,7 +100,7 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		{"an I/O error, and others flush WAL", []symptom{lwLock, flushes}, postgresql.ErrCommitFailed, 4, CommitsStalled},
 		{"a replay hangs", []symptom{awaitsReplay, confirmsWithoutReplay}, nil, 4, CommitsUnknown},
 		{
-			"a replay hangs, and waits are canceled", []symptom{awaitsReplay, confirmsWithoutReplay, commits},
+			"a replay hangs, and waits are canceled", []symptom{awaitsReplay, confirmsWithoutReplay, commit},
 			nil, 4, CommitsUnknown,
 		},
 		{"a catalog stays locked for a slow standby", []symptom{timesOut, slowStandby}, errHangs, 1, CommitsQueued},

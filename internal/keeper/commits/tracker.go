@@ -1,4 +1,4 @@
-package commitwatch
+package commits
 
 import (
 	"cmp"

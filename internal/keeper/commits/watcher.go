@@ -1,9 +1,11 @@
-// Package commitwatch determines whether the commits of a keeper's primary complete (protocol.md F5). Normally the
-// samples show the commits of clients, and that is enough. If they show none and give a reason for doubt, the keeper
-// makes a test commit, which writes WAL and changes nothing else.
+// Package commits determines whether the commits of a keeper's primary complete (protocol.md F5). Normally the samples
+// show the commits of clients, and that is enough. If they show none and give a reason for doubt, the keeper makes a
+// test commit, which writes WAL and changes nothing else. It also ends the maintenance commands whose waiting commits
+// keep it from sampling at all (K21).
 //
-// Start with CommitState and tracker in tracker.go, which makes the decisions. Watcher runs the test commits.
-package commitwatch
+// Start with evidence.go, which has the conclusion. tracker.go decides when to test, Watcher runs the tests, and
+// lock.go handles a locked catalog.
+package commits
 
 import (
 	"context"
@@ -33,19 +35,25 @@ type Client interface {
 	PrepareTestCommit(ctx context.Context, urgent bool) error
 	TestCommit(ctx context.Context) (clientsCommitted bool, err error)
 	Activity() postgresql.Activity
+	LockWait() postgresql.LockWait
+	TerminateBackend(b postgresql.Backend) bool
+}
+
+// Prober tests whether PostgreSQL responds on another keeper's machine. See client.Client.ProbePeer.
+type Prober interface {
+	ProbePeer(ctx context.Context, peer postgresql.Source, accepted func()) error
 }
 
 // Options configures a Watcher.
 type Options struct {
 	Transitions *log.Transitions
 	Client      Client
+	Prober      Prober // may be nil
 	Snapshots   snapshot.Source
 	// DegradedDisks is disks.Monitor.Degraded.
 	DegradedDisks func(servesWrites bool) []cluster.DegradedDisk
 	// WALSaturated is disks.Monitor.WALSaturated.
 	WALSaturated func() bool
-	// StandbyAwaitedSince is report.Reporter.StandbyAwaitedSince.
-	StandbyAwaitedSince func() mono.Time
 	// Changed is notified when the Evidence has changed.
 	Changed mono.Signal
 }
@@ -55,6 +63,7 @@ type Watcher struct {
 	opts     Options
 	sampled  mono.Signal
 	evidence snapshot.Latest[Evidence]
+	lock     snapshot.Latest[lockState]
 }
 
 // New returns a Watcher that is not running yet.
@@ -63,17 +72,21 @@ func New(o Options) *Watcher { return &Watcher{opts: o, sampled: mono.NewSignal(
 // OnSample must be called after each sample.
 func (w *Watcher) OnSample() { w.sampled.Notify() }
 
-// Evidence returns the latest evidence. It is zero unless the instance is a primary.
-func (w *Watcher) Evidence() Evidence { return w.evidence.Get() }
+// Latest returns the latest evidence. It is zero unless the instance is a primary.
+func (w *Watcher) Latest() Evidence { return w.evidence.Get() }
 
 // BackendsHang reports whether commits have stalled for another reason than a standby.
 func (w *Watcher) BackendsHang() bool {
-	e := w.Evidence()
+	e := w.Latest()
 	return e.Commits == CommitsStalled && !e.AwaitsStandby
 }
 
 // Run watches each incarnation of a primary, until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
+	var locks sync.WaitGroup
+	defer locks.Wait()
+	locks.Go(func() { w.watchLocks(ctx) })
+
 	for w.sampled.Wait(ctx, sessionInterval, nil) {
 		if o := w.opts.Snapshots.Instance(); o.Primary {
 			w.watch(ctx, o)
@@ -164,7 +177,7 @@ func (w *Watcher) input(t *tracker) input {
 		walSaturated:   w.opts.WALSaturated(),
 
 		slowDiskTimeout:     settings.SlowDiskTimeout(),
-		standbyAwaitedSince: w.opts.StandbyAwaitedSince(),
+		standbyAwaitedSince: w.lock.Get().standbyAwaitedSince(now),
 	}
 	if !in.hasCurrentSample() || !t.testBegan.IsZero() {
 		in.processes = w.opts.Client.Activity()
