@@ -9,7 +9,7 @@
 //	monitor.lacksWAL           any progress of recovery                                     5 s
 //	monitor.stageHistory       the stage's position                                         by stage
 //	disks.deviceProgress       256 KiB written              it is unknown, or throttled     1 min       one request
-//	commits.tracker            a flush of WAL               a process awaits disk or CPU                5 min
+//	commits.queue              a flush of WAL               a process awaits disk or CPU                5 min
 //	execute.shutdownProgress   a MiB written                a backend or the device works               StopTimeout
 //	postmaster.senderWait      the checkpoint, WAL read                                     1 or 5 s
 //	postmaster.archiverWait    the archiver's file                                          10 s

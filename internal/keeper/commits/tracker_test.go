@@ -195,12 +195,12 @@ func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, te
 			apply(&in)
 		}
 		t.observe(in)
-		if !t.testBegan.IsZero() || !t.isTestDue(in) {
+		if t.test.phase != noTest || !t.isTestDue(in) {
 			continue
 		}
 
 		tests++
-		t.testBegan = in.now
+		t.beginTest(in.now)
 		if !errors.Is(result, errHangs) {
 			t.recordTest(in.now, clientsCommit, result)
 		}

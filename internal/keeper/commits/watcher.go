@@ -142,7 +142,7 @@ func (w *Watcher) test(ctx context.Context, t *tracker) {
 	)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	t.testBegan = clock()
+	t.beginTest(clock())
 	call.Go(func() {
 		defer cancel()
 		clientsCommitted, err = w.opts.Client.TestCommit(ctx)
@@ -179,7 +179,7 @@ func (w *Watcher) input(t *tracker) input {
 		slowDiskTimeout:     settings.SlowDiskTimeout(),
 		standbyAwaitedSince: w.lock.Get().standbyAwaitedSince(now),
 	}
-	if !in.hasCurrentSample() || !t.testBegan.IsZero() {
+	if !in.hasCurrentSample() || t.test.phase != noTest {
 		in.processes = w.opts.Client.Activity()
 	}
 	return in

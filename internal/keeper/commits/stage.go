@@ -1,0 +1,67 @@
+package commits
+
+import (
+	"cmp"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// AddTo adds the evidence to a keeper's report. The commit stage of that report is only inferred from WAL positions and
+// wait events, so the evidence overrides it.
+func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
+	report.OnlySlow = e.OnlySlow && !report.Healthy && !report.Login.IsFatal()
+
+	inferred := report.Stages.Get(cluster.StageCommit)
+	isCommit := func(s cluster.Stage) bool { return s.Kind == cluster.StageCommit }
+	others := slices.DeleteFunc(slices.Clone(report.Stages), isCommit)
+
+	switch {
+	case e.Commits == CommitsCompleting && inferred.State == cluster.Stalled:
+		report.Stages = others
+	case e.Commits == CommitsQueued:
+		report.Stages = append(cluster.Stages{e.queuedStage(inferred, now)}, others...)
+	case e.Commits == CommitsStalled:
+		report.Stages = append(cluster.Stages{e.stalledStage(inferred, now)}, others...)
+	}
+}
+
+// queuedStage returns the commit stage for CommitsQueued. stage is the inferred one, and may be zero.
+func (e Evidence) queuedStage(stage cluster.Stage, now mono.Time) cluster.Stage {
+	stage.Kind = cluster.StageCommit
+	if e.LacksCPU {
+		stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForCPU)
+	}
+	stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
+	if e.AwaitsStandby {
+		stage.Cause = cluster.WaitsForStandby
+	}
+	stage.Idle = now.Sub(e.Since)
+	stage.State = cluster.Steady
+	if e.Overdue {
+		stage.State = cluster.Stalled
+	}
+	return stage
+}
+
+// stalledStage returns the commit stage for CommitsStalled. stage is the inferred one, and may be zero.
+func (e Evidence) stalledStage(stage cluster.Stage, now mono.Time) cluster.Stage {
+	stage.Kind = cluster.StageCommit
+	stage.State = cluster.Stalled
+	stage.CommitsStalled = true
+	stage.Idle = now.Sub(e.Since)
+	stage.Error = e.Error
+
+	switch {
+	case e.AwaitsStandby:
+		stage.Cause = cluster.WaitsForStandby
+	case stage.Cause == cluster.WaitsForStandby:
+		// The sample has caught the WAL of another transaction on its way to a standby. The test commit waits for
+		// something else, so the standby is not the cause.
+		stage.Cause = ""
+		stage.DB = ""
+		stage.AwaitsReplay = false
+	}
+	return stage
+}
