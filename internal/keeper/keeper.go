@@ -31,6 +31,7 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/tablespace"
+	"stolon/internal/keeper/unblock"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
@@ -51,6 +52,7 @@ type Keeper struct {
 	disks       *disks.Monitor
 	masterWatch *masterwatch.Watcher
 	commits     *commits.Watcher
+	unblocker   *unblock.Unblocker
 	credentials *credentials
 	archiver    *archive.Archiver
 	grantor     *grantor
@@ -205,7 +207,7 @@ func (k *Keeper) loops() []func(context.Context) {
 	add(true, k.executor.RunSteps)
 
 	// These loops change the instance or its files beside the steps, in the limited ways that their comments state.
-	add(true, k.executor.RunUnblocker, k.executor.RunCheckpoints, k.executor.RunRetention, k.credentials.run)
+	add(true, k.unblocker.Run, k.executor.RunCheckpoints, k.executor.RunRetention, k.credentials.run)
 	add(true, k.commits.Run)
 	add(k.opts.Upgrader != nil, k.executor.RunUpgradeTasks)
 	add(k.opts.Backlog != nil, k.archiver.Run)

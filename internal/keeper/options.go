@@ -23,6 +23,7 @@ import (
 	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/tablespace"
+	"stolon/internal/keeper/unblock"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql/conf"
@@ -34,6 +35,7 @@ import (
 type Postmaster interface {
 	execute.Postmaster
 	report.Postmaster
+	unblock.Postmaster
 }
 
 // Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
@@ -42,6 +44,7 @@ type Client interface {
 	execute.Client
 	monitor.Client
 	report.Client
+	unblock.Client
 	SetRequestTimeout(timeout time.Duration)
 	SetPassword(password string)
 }

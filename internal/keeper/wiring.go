@@ -15,6 +15,7 @@ import (
 	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/unblock"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -94,6 +95,14 @@ func (k *Keeper) createComponents() (err error) {
 		WALSaturated:  k.disks.WALSaturated,
 		Changed:       k.statusChanged,
 	})
+	k.unblocker = unblock.New(unblock.Options{
+		Transitions: k.transitions,
+		Postmaster:  o.Postmaster,
+		Client:      o.Client,
+		Dial:        o.Dial,
+		Cluster:     k.reader,
+		Snapshots:   k.snapshots,
+	})
 	k.grantor = newGrantor(o, k.snapshots)
 	k.roleHook = &roleHook{hook: o.RoleHook, snapshots: k.snapshots, log: k.log}
 	k.reporter = k.newReporter()
@@ -168,7 +177,6 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 		Client:             o.Client,
 		DataDirectory:      o.DataDirectory,
 		Upgrader:           o.Upgrader,
-		Dial:               o.Dial,
 		Credentials:        k.credentials,
 		Grants:             k.grantor,
 		Archiver:           k.archiver,
@@ -192,6 +200,7 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 func (k *Keeper) onSample() {
 	k.wakeMasterWatch.Notify()
 	k.commits.OnSample()
+	k.unblocker.OnSample()
 	k.executor.OnSample()
 }
 

@@ -4,7 +4,7 @@
 // Start with Meter. The keeper has one for each of these waits:
 //
 //	wait                       advances with                works while                     quiet       excuse
-//	reconcile.Standstill       the record, a page of I/O    the startup process is awake    3 s         unlimited
+//	unblock.standstill         the record, a page of I/O    the startup process is awake    3 s         unlimited
 //	monitor.stuckReplayTracker the segment, a page of I/O   the startup process works       5 s         unlimited
 //	monitor.lacksWAL           any progress of recovery                                     5 s
 //	monitor.stageHistory       the stage's position                                         by stage

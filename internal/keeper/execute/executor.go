@@ -23,7 +23,6 @@ package execute
 
 import (
 	"context"
-	"net"
 	"sync/atomic"
 
 	"stolon/internal/cluster"
@@ -87,7 +86,6 @@ type Options struct {
 	Client        Client
 	DataDirectory DataDirectory
 	Upgrader      Upgrader
-	Dial          func(ctx context.Context, address string) (net.Conn, error)
 	Credentials   Credentials
 	Grants        Grants
 	Archiver      Archiver
@@ -117,7 +115,6 @@ type Options struct {
 type Executor struct {
 	loop      *loop
 	instance  *instance
-	unblocker *unblocker
 	tasks     *upgradeTasks
 	reclaimer *walReclaimer
 	retainer  *retainer
@@ -129,10 +126,6 @@ type Executor struct {
 
 // RunSteps executes the steps, one at a time, until ctx ends.
 func (e *Executor) RunSteps(ctx context.Context) { e.loop.run(ctx) }
-
-// RunUnblocker executes reconcile.Unblock until ctx ends. It only signals processes and resumes a paused replay, but
-// a standby crashes if one of its backends has to be killed (protocol.md K21).
-func (e *Executor) RunUnblocker(ctx context.Context) { e.unblocker.run(ctx) }
 
 // RunUpgradeTasks executes each reconcile.UpgradeTask until ctx ends. It runs ANALYZE, and creates and deletes the
 // directories of the other major version, but never touches the postmaster or the data directory in use.
@@ -153,14 +146,13 @@ func (e *Executor) OnClusterSeen() {
 	e.tasks.reconsider()
 }
 
-// OnSample must be called after each sample of the instance. It does what OnClusterSeen does, and wakes the unblocker.
-// It wakes the steps only for reconcile.ReleaseCommits.
+// OnSample must be called after each sample of the instance. It does what OnClusterSeen does, and wakes the steps only
+// for reconcile.ReleaseCommits.
 func (e *Executor) OnSample() {
 	awaitsCheckpointer := e.loop.monitor.Observation().CommitsAwaitCheckpointer()
 	if e.awaitedCheckpointer.Swap(awaitsCheckpointer) != awaitsCheckpointer {
 		e.loop.wake.Notify()
 	}
-	e.unblocker.sampled.Notify()
 	e.OnClusterSeen()
 }
 

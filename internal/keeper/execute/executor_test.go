@@ -29,9 +29,6 @@ func reachableMethods(t reflect.Type) []string {
 // If this test fails, either make the new work a step, or add it to the table in doc/internals/architecture.md.
 func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 	allowed := map[string][]string{
-		"unblocker": {
-			"CancelRecoveryConflicts", "ResumeReplay", "TerminateClients", "TerminateWALSender", "WakeRecovery",
-		},
 		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
 		"reclaimer": {"Checkpoint"},
 		"retainer":  {"AdvanceSlot", "CreateSlot", "DropSlot", "FreeSlots", "Slots"},

@@ -61,9 +61,6 @@ type Client interface {
 	RequestStandbyFeedback(ctx context.Context) error
 	TerminateStaleWALSenders(ctx context.Context) (bool, error)
 	TerminateWALSender(ctx context.Context, pid int) error
-	CancelRecoveryConflicts(ctx context.Context) (int, error)
-	TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error)
-	ResumeReplay(ctx context.Context) error
 
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	IdentifySystem(ctx context.Context, peer postgresql.Source) (postgresql.Identity, error)

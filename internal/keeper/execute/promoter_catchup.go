@@ -25,6 +25,8 @@ const (
 	// peerStallTimeout is how long a peer may send nothing while the standby waits for WAL.
 	peerStallTimeout    = 2 * time.Second
 	catchUpPollInterval = 10 * time.Millisecond
+	// wakeInterval is how often the standby is signaled to start a WAL receiver.
+	wakeInterval = 250 * time.Millisecond
 )
 
 var (
@@ -181,7 +183,7 @@ func (s electedStandby) checkHistory(ctx context.Context, peer postgresql.Source
 // stall, because the promotion would wait for the replay too.
 func (s electedStandby) awaitPosition(ctx context.Context, position, target wal.LSN) error {
 	var advancedAt mono.Time
-	reconnectAt := s.clock().Add(reconnectInterval)
+	reconnectAt := s.clock().Add(wakeInterval)
 
 	// The timeout is checked between the queries, because canceling a query would close the keeper's session.
 	poll := func(timeoutCtx context.Context) error {
@@ -201,7 +203,7 @@ func (s electedStandby) awaitPosition(ctx context.Context, position, target wal.
 				return cmp.Or(ctx.Err(), errStalled)
 			}
 			if !own.ReceiverUp && now > reconnectAt {
-				reconnectAt = now.Add(reconnectInterval)
+				reconnectAt = now.Add(wakeInterval)
 				if err := s.process.WakeRecovery(ctx); err != nil {
 					return err
 				}

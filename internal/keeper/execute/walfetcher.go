@@ -30,6 +30,11 @@ const (
 // errNotReplayed means that a standby has replayed none of the records that it was offered.
 var errNotReplayed = errors.New("PostgreSQL doesn't replay the WAL from the archive")
 
+// recoveryWaker makes a standby look for WAL at once, instead of after wal_retrieve_retry_interval.
+type recoveryWaker interface {
+	WakeRecovery(ctx context.Context) error
+}
+
 // walFetcher runs the user's restore_command, and lets the running standby replay the segments that it returns.
 type walFetcher struct {
 	process interface {

@@ -28,10 +28,6 @@ func New(o Options) *Executor {
 			transitions: o.Transitions, listed: &w.Progress.Slots, current: &w.Progress.Retention,
 			initial: &w.slots.initial, released: w.slots.reclaimer.released,
 		},
-		unblocker: &unblocker{
-			process: o.Postmaster, sql: o.Client, dial: o.Dial,
-			reader: o.Cluster, inputs: w.inputs, transitions: o.Transitions, sampled: mono.NewSignal(),
-		},
 		tasks: &upgradeTasks{
 			programs: o.Upgrader, credentials: o.Credentials, reader: o.Cluster, inputs: w.inputs,
 			results: units.upgrader.results, log: w.log, wake: mono.NewSignal(),

@@ -2,7 +2,7 @@
 //
 // Next derives one Step from an Input: the cluster data, what was observed of the instance, what is stored on disk,
 // and the State. Package execute executes the step, passes each Result to Apply to get the new State, and asks again,
-// until there is nothing left to do. NextUnblock and NextUpgradeTask decide the work that can't wait for a step to end.
+// until there is nothing left to do. NextUpgradeTask decides the work that can't wait for a step to end.
 //
 // Start with Next, then read step.go, traits.go and state.go. promote.go, resync.go and upgrade.go each have one
 // procedure from its beginning to its end. conf.Renderer renders the configuration that steps carry.

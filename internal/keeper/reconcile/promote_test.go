@@ -296,20 +296,6 @@ func TestStuckReplayIsEndedOnlyIfItIsNeeded(t *testing.T) {
 	})
 }
 
-func TestStandbyWhoseReplayMayBeStuckIsNotSignaled(t *testing.T) {
-	in := standby(func(*Input) {})
-	in.Observed.DBUID, in.Observed.ReceiverUp = in.DB().UID, false
-	followed := conf.Followed(in.Data, in.DB())
-	followed.Status.ListenAddress, followed.Status.Port = "db1", "5432"
-	if NextUnblock(in).Reconnect == "" {
-		t.Fatal("a standby without a WAL receiver is not made to reconnect")
-	}
-	in.Observed.LockedWithoutReceiver, in.Observed.RecoverySegment = true, "000000010000000000000003"
-	if address := NextUnblock(in).Reconnect; address != "" {
-		t.Errorf("a locked standby is made to reconnect to %s", address)
-	}
-}
-
 func TestStandbyThatAwaitsASnapshot(t *testing.T) {
 	awaiting := func(edit func(*Input)) Input {
 		return standby(func(in *Input) {

@@ -109,7 +109,7 @@ func replayAwaitsRestart(in Input, db *cluster.DB) bool {
 	if !in.Observed.LimitsTooLow {
 		return false
 	}
-	_, isNeeded := replayNeededFor(in, db)
+	_, isNeeded := ReplayNeededFor(in, db)
 	master := in.Data.Master()
 	electionIsDue := master == nil || !master.Status.Healthy
 	return isNeeded || electionIsDue
