@@ -40,6 +40,7 @@ type Evidence struct {
 	Overdue bool
 	// OnlySlow reports that the primary serves clients although the keeper's samples time out: the test commits have
 	// seen clients commit within failInterval, or complete on a saturated disk, or the commits are queued.
+	// Package assess then calls the instance Slow.
 	OnlySlow bool
 }
 

@@ -8,23 +8,22 @@ import (
 	"stolon/internal/mono"
 )
 
-// AddTo adds the evidence to a keeper's report. The commit stage of that report is only inferred from WAL positions and
-// wait events, so the evidence overrides it.
-func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
-	report.OnlySlow = e.OnlySlow && !report.Healthy && !report.Login.IsFatal()
-
-	inferred := report.Stages.Get(cluster.StageCommit)
+// Override returns the stages with the evidence in place of their commit stage, which is only inferred from WAL
+// positions and wait events.
+func (e Evidence) Override(stages cluster.Stages, now mono.Time) cluster.Stages {
+	inferred := stages.Get(cluster.StageCommit)
 	isCommit := func(s cluster.Stage) bool { return s.Kind == cluster.StageCommit }
-	others := slices.DeleteFunc(slices.Clone(report.Stages), isCommit)
+	others := slices.DeleteFunc(slices.Clone(stages), isCommit)
 
 	switch {
 	case e.Commits == CommitsCompleting && inferred.State == cluster.Stalled:
-		report.Stages = others
+		return others
 	case e.Commits == CommitsQueued:
-		report.Stages = append(cluster.Stages{e.queuedStage(inferred, now)}, others...)
+		return append(cluster.Stages{e.queuedStage(inferred, now)}, others...)
 	case e.Commits == CommitsStalled:
-		report.Stages = append(cluster.Stages{e.stalledStage(inferred, now)}, others...)
+		return append(cluster.Stages{e.stalledStage(inferred, now)}, others...)
 	}
+	return stages
 }
 
 // queuedStage returns the commit stage for CommitsQueued. stage is the inferred one, and may be zero.

@@ -145,9 +145,8 @@ func TestCommitsOutrankAStalledStage(t *testing.T) {
 	for outcome, want := range map[CommitState]cluster.StageState{
 		CommitsUnknown: cluster.Stalled, CommitsCompleting: cluster.Steady, CommitsQueued: cluster.Steady,
 	} {
-		report := cluster.PostgresState{Stages: cluster.Stages{{Kind: cluster.StageCommit, State: cluster.Stalled}}}
-		Evidence{Commits: outcome}.AddTo(&report, 0)
-		if got := report.Stages.Get(cluster.StageCommit); got.State != want || got.CommitsStalled {
+		stages := Evidence{Commits: outcome}.Override(cluster.Stages{{Kind: cluster.StageCommit, State: cluster.Stalled}}, 0)
+		if got := stages.Get(cluster.StageCommit); got.State != want || got.CommitsStalled {
 			t.Errorf("outcome %d: got state %q and CommitsStalled %t, want %q and false",
 				outcome, got.State, got.CommitsStalled, want)
 		}
@@ -160,10 +159,8 @@ func TestQueuedCommitsAreAnOutageAfterFailInterval(t *testing.T) {
 		time.Minute: cluster.Steady, 10 * time.Second: cluster.Stalled,
 	} {
 		evidence, _ := track(append(queued, func(in *input) { in.failInterval = failInterval }), false, errHangs)
-		var report cluster.PostgresState
-		evidence.AddTo(&report, mono.Time(0).Add(20*time.Second))
 
-		got := report.Stages.Get(cluster.StageCommit)
+		got := evidence.Override(nil, mono.Time(0).Add(20*time.Second)).Get(cluster.StageCommit)
 		if got.State != want || got.Idle != 18*time.Second || got.CommitsStalled {
 			t.Errorf("failInterval %s: got %+v, want the state %q after 18s, and not CommitsStalled", failInterval, got, want)
 		}
@@ -172,9 +169,8 @@ func TestQueuedCommitsAreAnOutageAfterFailInterval(t *testing.T) {
 
 func TestStallKeepsItsCauseWhenTheStandbyReturns(t *testing.T) {
 	evidence, _ := track([]symptom{awaitsStandby}, false, errHangs)
-	var report cluster.PostgresState // of a later sample, in which nothing waits
-	evidence.AddTo(&report, 0)
-	if got := report.Stages.Get(cluster.StageCommit).Cause; got != cluster.WaitsForStandby {
+	var later cluster.Stages // of a sample in which nothing waits
+	if got := evidence.Override(later, 0).Get(cluster.StageCommit).Cause; got != cluster.WaitsForStandby {
 		t.Errorf("got cause %q, want %q", got, cluster.WaitsForStandby)
 	}
 }

@@ -37,7 +37,8 @@ func Started(run Run, now mono.Time) Result {
 // run is nil if the failure preceded the attempt to start PostgreSQL.
 func StartFailed(message string, run *Run) Result {
 	return func(s *State) {
-		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: message}
+		s.StartFailures.Count++
+		s.StartFailures.LastError = message
 		if run != nil {
 			ParametersSuspected(*run, message)(s)
 		}
@@ -76,7 +77,7 @@ func MasterLostWAL(db string) Result {
 	return func(s *State) {
 		s.LostWALDB = db
 		// Further attempts would end in the same way, so the sentinel need not wait for them.
-		s.StartFailures.Count = max(s.StartFailures.Count, cluster.MaxStartFailures)
+		s.StartFailures.Abandoned = true
 	}
 }
 

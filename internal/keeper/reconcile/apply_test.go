@@ -76,7 +76,6 @@ func TestLifecycle(t *testing.T) {
 		{"an answer resets the failures", []Result{StartFailed("", nil), started, answers}, Running, 0, ""},
 		{"failures add up", []Result{StartFailed("", nil), DataUnreadable}, Uninspected, 2, ""},
 		{"a pause resets the failures", []Result{StartFailed("", nil), DataUnreadableInPause}, Uninspected, 0, ""},
-		{"lost WAL", []Result{MasterLostWAL("")}, Uninspected, cluster.MaxStartFailures, ""},
 	}
 	for _, tt := range tests {
 		got := applyAll(State{}, tt.results...)
@@ -333,5 +332,11 @@ func TestCrashesOfAPrimaryAreCounted(t *testing.T) {
 		if got := crashes.Recent(mono.Time(101 + cluster.Cooldown)); got != 0 {
 			t.Errorf("%s: %d crashes after the cooldown, want 0", name, got)
 		}
+	}
+}
+
+func TestLostWALEndsTheStartsWithoutCountingAFailure(t *testing.T) {
+	if got := Apply(State{}, MasterLostWAL("db1")).StartFailures; !got.AreFinal() || got.Count != 0 {
+		t.Errorf("got %+v, want final failures with the count 0", got)
 	}
 }

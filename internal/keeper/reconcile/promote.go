@@ -304,7 +304,7 @@ func ReplayEndedEarly(db string, reason Reason) Result {
 			s.Promotion.Refused = &reason
 			s.StopCause = NotStopped // no further start is due
 			// No further attempt follows, so the sentinel may elect another DB at once.
-			s.StartFailures = StartFailures{Count: cluster.MaxStartFailures, LastError: reason.String()}
+			s.StartFailures = StartFailures{Abandoned: true, LastError: reason.String()}
 		}
 	}
 }

@@ -199,7 +199,12 @@ type Zombie struct {
 type StartFailures struct {
 	Count     int
 	LastError string
+	// Abandoned reports that the keeper has found that no start could succeed, however few have failed.
+	Abandoned bool
 }
+
+// AreFinal reports whether nobody should wait for another start.
+func (f StartFailures) AreFinal() bool { return f.Abandoned || f.Count >= cluster.MaxStartFailures }
 
 // Crashes counts the crashes of a primary (protocol.md F2).
 type Crashes struct {

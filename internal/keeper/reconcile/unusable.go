@@ -64,6 +64,6 @@ func (in Input) HasUsableData() bool {
 	o := in.Observed
 	isComplete := o.Initialized && !o.BackupLabel && !in.HasRestoredData() && in.Stored.DataPhase() != state.Rewriting
 	isIntact := !in.WALReset().Happened() && o.SharedTablespace.Location == ""
-	starts := in.State.StartFailures.Count < cluster.MaxStartFailures
+	starts := !in.State.StartFailures.AreFinal()
 	return isComplete && isIntact && starts && !in.HasForeignData()
 }

@@ -101,7 +101,7 @@ func (r *readiness) update(s snapshot.Snapshot, activity string, now mono.Time) 
 	until := now.Add(2 * s.Cluster.Settings().FailInterval.Duration)
 	db := s.Cluster.DB()
 	switch {
-	case db == nil, s.State.Refusal.Problem != nil, s.State.StartFailures.Count > 0:
+	case db == nil, s.State.Refusal.Problem != nil, s.State.StartFailures != reconcile.StartFailures{}:
 		// The keeper may need an operator.
 	case activity == "" && s.Sample() != nil && s.Stored.DB.Holds(db.UID):
 		*r = readiness{db: db.UID, until: until}

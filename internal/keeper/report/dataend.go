@@ -43,7 +43,7 @@ type readEnd struct {
 // needsDataEnd reports whether an operator may have to compare the local data with that of other keepers, although the
 // keeper's report has no position: the instance is down, or doesn't answer while there is no master.
 func needsDataEnd(s snapshot.Snapshot, now mono.Time) bool {
-	if s.Cluster.Data == nil || s.Instance.At.IsZero() || s.MasterDB() != nil || hasPublishableSample(s, now) {
+	if s.Cluster.Data == nil || s.Instance.At.IsZero() || s.MasterDB() != nil || s.Assessment(now).HasCurrentSample() {
 		return false
 	}
 	master := s.Cluster.Data.Master()

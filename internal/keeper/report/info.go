@@ -7,6 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/keeper/assess"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
@@ -167,6 +168,10 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		return &cluster.PostgresState{}
 	}
 
+	evidence, known := r.opts.Commits(), s.Assessment(in.Now)
+	known.CommitsAdvance = evidence.OnlySlow
+	instance := assess.Assess(known)
+
 	needsResyncDB := s.State.Refusal.NeedsResyncDB
 	st := &cluster.PostgresState{
 		UID:                 db.UID,
@@ -174,7 +179,10 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		ListenAddress:       r.opts.Setup.AdvertiseAddress,
 		Port:                r.opts.Setup.AdvertisePort,
 		StartFailures:       s.State.StartFailures.Count,
-		StartError:          s.State.StartFailures.LastError,
+		StartError:          instance.StartError,
+		WALReset:            instance.WALReset,
+		Login:               instance.Login,
+		SamplesTimeOut:      instance.SamplesLate,
 		LacksWAL:            observed.LacksWAL,
 		Crashes:             s.State.Crashes.Recent(in.Now),
 		RecoveringFromCrash: s.State.Crashes.RecoveringFromCrash,
@@ -185,14 +193,13 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		st.Disk.Timeline = max(observed.Timeline(), observed.LaterTimeline)
 		st.Disk.Primary = !observed.StandbySignal && !observed.RecoverySignal && !observed.BackupLabel
 	}
-	if addWALReset(st, in) {
-		return st
-	}
-	if login := s.Login(); observed.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
-		st.Login = login
-	}
 
-	if hasPublishableSample(s, in.Now) {
+	switch instance.State {
+	case assess.Broken:
+		st.StartFailures = max(st.StartFailures, cluster.MaxStartFailures) // that is how a heartbeat says so
+	case assess.Slow:
+		st.OnlySlow = true
+	case assess.Sampled:
 		st.Healthy = true
 		addSample(st, s)
 		if assigned := in.DB(); assigned != nil {
@@ -203,42 +210,10 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		}
 		st.Stages = withReceiveError(observed.Stages, r.upstreamLogin.Get().external)
 	}
-	if observed.Running && !s.Shutdown.Stopping {
-		isLate := observed.SampleTimedOut || observed.SampleAwaitsLock || (observed.HasSample() && isStale(s, in.Now))
-		st.SamplesTimeOut = isLate && !st.Healthy && !st.Login.IsFatal()
-		r.opts.Commits().AddTo(st, in.Now)
+	if instance.Runs {
+		st.Stages = evidence.Override(st.Stages, in.Now)
 	}
 	return st
-}
-
-// hasPublishableSample reports whether the last sample describes the DB as it is now. That of an instance that hangs,
-// or that only serves its existing connections, does not.
-func hasPublishableSample(s snapshot.Snapshot, now mono.Time) bool {
-	observed := s.Instance
-	if !observed.HasSample() || !s.Stored.DB.Holds(observed.DBUID) {
-		return false
-	}
-
-	if db := s.Cluster.DB(); observed.LoginsBlocked && db != nil && conf.ServesStandbyCluster(s.Cluster.Data, db) {
-		return false
-	}
-
-	// A master applies a generation only as a primary, and clients are routed to it from then on (protocol.md S12).
-	if db := s.MasterDB(); db != nil && db.Spec.Role == cluster.RoleMaster && db.UID == observed.DBUID {
-		if observed.Generation == db.Generation && !observed.Primary {
-			return false
-		}
-	}
-
-	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was
-	// restored from before an election, and all clients would be disconnected.
-	promotedManually := observed.Primary && s.Stored.Followed.Standby && s.MasterDB() == nil
-	return !isStale(s, now) && !promotedManually && !s.Instance.Login().IsFatal()
-}
-
-// isStale reports whether the last inspection of the instance is too old to be published.
-func isStale(s snapshot.Snapshot, now mono.Time) bool {
-	return now.Sub(s.Instance.At) > 2*s.Cluster.Settings().SleepInterval.Duration
 }
 
 func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {

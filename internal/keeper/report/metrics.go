@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/keeper/assess"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/postgresql"
@@ -74,7 +75,7 @@ func (m *Metrics) RecordReloadDue() { m.needsReload.Set(1) }
 // RecordConverged records that no step is left. Settings that PostgreSQL has rejected are still not in effect.
 func (m *Metrics) RecordConverged(s snapshot.Snapshot) {
 	m.lastSync.SetToCurrentTime()
-	m.needsReload.Set(boolToFloat(len(rejectedSettings(s)) > 0))
+	m.needsReload.Set(boolToFloat(len(assess.RejectedSettings(s.Input(0))) > 0))
 }
 
 // RecordResync counts an attempt of a resync.

@@ -33,7 +33,7 @@ func whyNotPrimary(s snapshot.Snapshot, now mono.Time) string {
 		return "the proxies are fenced"
 	case upToDateAt.IsZero() || now.Sub(upToDateAt) > 2*s.Cluster.Settings().SleepInterval.Duration:
 		return "the store is unreachable, so another master may have been elected"
-	case !hasPublishableSample(s, now):
+	case !s.Assessment(now).HasCurrentSample():
 		return "PostgreSQL is not healthy"
 	case !s.Sample().Primary:
 		return "PostgreSQL is in recovery"
@@ -48,7 +48,7 @@ func whyNotReplica(s snapshot.Snapshot, maxLag uint64, now mono.Time) string {
 	switch {
 	case s.Cluster.DB() == nil || s.MasterDB() != nil:
 		return "this keeper has no standby"
-	case !hasPublishableSample(s, now):
+	case !s.Assessment(now).HasCurrentSample():
 		return "PostgreSQL is not healthy"
 	case s.Sample().Primary:
 		return "PostgreSQL is not in recovery"

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/assess"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
@@ -87,6 +88,16 @@ func (s Snapshot) Input(now mono.Time) reconcile.Input {
 		Observed:   s.Instance,
 		Stored:     s.Stored,
 		State:      s.State,
+	}
+}
+
+// Assessment returns the snapshot as an input of package assess, without the evidence of the commits.
+func (s Snapshot) Assessment(now mono.Time) assess.Input {
+	return assess.Input{
+		Input:         s.Input(now),
+		SleepInterval: s.Cluster.Settings().SleepInterval.Duration,
+		Login:         s.Login(),
+		Stopping:      s.Shutdown.Stopping,
 	}
 }
 
