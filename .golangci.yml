@@ -73,6 +73,7 @@ linters:
           files:
             - "**/internal/keeper/report/**"
             - "**/internal/keeper/snapshot/**"
+            - "**/internal/keeper/progress/**"
             - "**/internal/keeper/monitor/**"
             - "**/internal/keeper/disks/**"
             - "**/internal/keeper/masterwatch/**"

@@ -15,7 +15,7 @@ import (
 // what each may touch.
 var keeperWriters = []string{
 	"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile", "internal/keeper/commits",
-	"internal/keeper/tablespace", "internal/keeper/unblock",
+	"internal/keeper/tablespace", "internal/keeper/unblock", "internal/keeper/slots",
 }
 
 // instanceOptions are the fields of keeper.Options through which the instance can be changed.

@@ -8,6 +8,9 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
+// MaxRecordedNames is how many unlogged relations an Inventory in the store names.
+const MaxRecordedNames = 10
+
 // Inventory lists the objects of an instance that PostgreSQL doesn't replicate, and that a change of
 // master therefore loses.
 type Inventory struct {

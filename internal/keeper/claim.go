@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/store"
@@ -96,7 +96,7 @@ func (k *Keeper) awaitClaim(ctx context.Context) error {
 		}
 
 		if ctx.Err() == nil {
-			k.reporter.Activity.Set(report.AwaitingStore)
+			k.progress.Activity.Set(progress.AwaitingStore)
 			k.transitions.LogTransition("claim", "down", zap.ErrorLevel,
 				"store unreachable, cannot check whether another keeper has this uid", zap.Error(err))
 		}
@@ -138,7 +138,7 @@ func (k *Keeper) awaitHolderGone(ctx context.Context, first holder) (holder, err
 		k.log.Warn("that keeper has recently had a duplicate, so its uid is reserved for it for up to five minutes")
 	}
 	why := "the keeper at " + first.address + " had this uid, and may still run"
-	k.reporter.Activity.Set(why)
+	k.progress.Activity.Set(why)
 	k.claiming.SetBlocked(errors.New(why))
 	defer k.claiming.SetBlocked(nil)
 

@@ -96,7 +96,7 @@ func TestEventIsPublishedAtOnce(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
 		synctest.Sleep(time.Second)
-		h.keeper.reporter.History.Add("x", "y")
+		h.keeper.progress.History.Add("x", "y")
 		synctest.Sleep(10 * time.Millisecond)
 		if got := h.events(); !slices.Equal(got, []string{"x: y"}) {
 			t.Errorf("published %q", got)

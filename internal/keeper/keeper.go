@@ -26,7 +26,9 @@ import (
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
@@ -53,6 +55,10 @@ type Keeper struct {
 	masterWatch *masterwatch.Watcher
 	commits     *commits.Watcher
 	unblocker   *unblock.Unblocker
+	progress    *progress.Progress
+	slots       *slots.Lister
+	retainer    *slots.Retainer
+	reclaimer   *slots.Reclaimer
 	credentials *credentials
 	archiver    *archive.Archiver
 	grantor     *grantor
@@ -103,7 +109,7 @@ func New(o Options) (*Keeper, error) {
 		return nil, err
 	}
 
-	err = errors.Join(k.reporter.Register(o.Metrics),
+	err = errors.Join(k.reporter.Register(o.Metrics), k.progress.Metrics.Register(o.Metrics),
 		k.disks.Register(o.Metrics), k.archiver.Register(o.Metrics), k.masterWatch.Register(o.Metrics))
 	if err != nil {
 		return nil, fmt.Errorf("register keeper metrics: %w", err)
@@ -207,7 +213,7 @@ func (k *Keeper) loops() []func(context.Context) {
 	add(true, k.executor.RunSteps)
 
 	// These loops change the instance or its files beside the steps, in the limited ways that their comments state.
-	add(true, k.unblocker.Run, k.executor.RunCheckpoints, k.executor.RunRetention, k.credentials.run)
+	add(true, k.unblocker.Run, k.reclaimer.Run, k.retainer.Run, k.credentials.run)
 	add(true, k.commits.Run)
 	add(k.opts.Upgrader != nil, k.executor.RunUpgradeTasks)
 	add(k.opts.Backlog != nil, k.archiver.Run)

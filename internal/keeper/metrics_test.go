@@ -50,11 +50,11 @@ func TestBaseBackupProgressIsMeasured(t *testing.T) {
 		h.start()
 		defer h.stop()
 		synctest.Sleep(time.Second)
-		h.keeper.reporter.Activity.SetTransfer(&cluster.BaseBackupProgress{Done: 3, Total: 8})
+		h.keeper.progress.Activity.SetTransfer(&cluster.BaseBackupProgress{Done: 3, Total: 8})
 		if done, total := h.gauge("copy_done_bytes"), h.gauge("copy_total_bytes"); done != 3 || total != 8 {
 			t.Errorf("progress during a base backup = %g of %g, want 3 of 8", done, total)
 		}
-		h.keeper.reporter.Activity.SetTransfer(nil)
+		h.keeper.progress.Activity.SetTransfer(nil)
 		if total := h.gauge("copy_total_bytes"); total != 0 {
 			t.Errorf("total after the base backup = %g bytes, want 0", total)
 		}

@@ -21,6 +21,7 @@ import (
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/tablespace"
 	"stolon/internal/keeper/unblock"
@@ -44,6 +45,7 @@ type Client interface {
 	execute.Client
 	monitor.Client
 	report.Client
+	slots.Client
 	unblock.Client
 	SetRequestTimeout(timeout time.Duration)
 	SetPassword(password string)

@@ -120,13 +120,13 @@ func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
 // shutDown publishes that the keeper is stopping, and then stops the instance unless the cluster is paused. The loops
 // must have ended.
 func (k *Keeper) shutDown() error {
-	k.reporter.Metrics.RecordShutdown()
+	k.progress.Metrics.RecordShutdown()
 	phase := k.shutdown.Get()
 	phase.Stopping = true
 	k.shutdown.Set(phase)
 
 	ctx := context.Background()
-	k.executor.ListLogicalSlots(ctx)
+	k.slots.ListLogicalSlots(ctx)
 	endRetries, err := k.announceShutdown(ctx)
 	defer endRetries()
 	paused := k.reader.View().PauseID() != ""

@@ -11,8 +11,10 @@ import (
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/unblock"
@@ -49,7 +51,7 @@ func (k *Keeper) createComponents() (err error) {
 		Changed:     k.wakeExecutor,
 		Publish:     k.statusChanged,
 		OnSample:    k.onSample,
-		OnProbe:     func() { k.reporter.Activity.UpdateHealth() },
+		OnProbe:     func() { k.progress.Activity.UpdateHealth() },
 	}, stored.Promotion.Created)
 	k.snapshots = snapshot.Source{
 		Cluster:  k.reader.View,
@@ -59,6 +61,9 @@ func (k *Keeper) createComponents() (err error) {
 		Shutdown: k.shutdown.Get,
 	}
 
+	k.progress = progress.New(progress.Options{
+		Transitions: k.transitions, Snapshots: k.snapshots, Health: o.Health, Changed: k.statusChanged,
+	})
 	if k.credentials, err = newCredentials(o, k.snapshots, k.transitions, k.wakeExecutor); err != nil {
 		return err
 	}
@@ -95,6 +100,18 @@ func (k *Keeper) createComponents() (err error) {
 		WALSaturated:  k.disks.WALSaturated,
 		Changed:       k.statusChanged,
 	})
+	slotOptions := slots.Options{
+		Transitions: k.transitions,
+		Client:      o.Client,
+		Cluster:     k.reader,
+		Snapshots:   k.snapshots,
+		Stored:      k.stored,
+		Volumes:     k.disks.Volumes,
+		Changed:     k.statusChanged,
+	}
+	k.reclaimer = slots.NewReclaimer(slotOptions)
+	k.slots = slots.NewLister(slotOptions, k.reclaimer)
+	k.retainer = slots.NewRetainer(slotOptions, k.slots, k.reclaimer)
 	k.unblocker = unblock.New(unblock.Options{
 		Transitions: k.transitions,
 		Postmaster:  o.Postmaster,
@@ -120,7 +137,7 @@ func (k *Keeper) createComponents() (err error) {
 		SuspectedAt:   func() mono.Time { return k.masterWatch.Status().SuspectedAt },
 		StatusChanged: k.statusChanged,
 		Published:     published,
-		UpToDate:      k.reporter.RecordUpToDate,
+		UpToDate:      k.progress.RecordUpToDate,
 	})
 	k.executor = k.newExecutor(&reconcileState, published)
 	return nil
@@ -150,6 +167,9 @@ func (k *Keeper) newReporter() *report.Reporter {
 		LastRecord:         o.LastRecord,
 		ResyncWithoutAside: o.ResyncWithoutAside,
 		ReplicationLogins:  k.credentials.ReplicationLogins,
+		Progress:           k.progress,
+		Slots:              k.slots.Latest,
+		Retention:          k.retainer.Latest,
 		Monitor:            k.monitor,
 		Disks:              k.disks,
 		MasterWatch:        k.masterWatch,
@@ -161,7 +181,6 @@ func (k *Keeper) newReporter() *report.Reporter {
 		Archive:            k.archiver.Status,
 		Changed:            k.statusChanged,
 		StoreTimeout:       o.StoreTimeout,
-		Health:             o.Health,
 		Clock:              o.Clock,
 		Log:                k.log,
 	})
@@ -183,11 +202,11 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 		Cluster:            k.reader,
 		Publisher:          k.publisher,
 		Monitor:            k.monitor,
-		Disks:              k.disks,
+		Slots:              k.slots,
 		Stored:             k.stored,
 		State:              memory,
 		Snapshots:          k.snapshots,
-		Progress:           &k.reporter.Progress,
+		Progress:           k.progress,
 		Wake:               k.wakeExecutor,
 		Published:          published,
 		Changed:            k.statusChanged,
@@ -214,7 +233,7 @@ func (k *Keeper) onClusterSeen(changed, fenced bool) {
 	k.wakeMasterWatch.Notify()
 	view := k.reader.View()
 	if view.Data != nil {
-		k.reporter.Metrics.RecordClusterData()
+		k.progress.Metrics.RecordClusterData()
 		k.opts.Client.SetRequestTimeout(view.Settings().RequestTimeout.Duration)
 		k.executor.OnClusterSeen()
 	}

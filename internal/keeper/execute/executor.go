@@ -28,10 +28,10 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
@@ -93,12 +93,12 @@ type Options struct {
 	Cluster   *clusterview.Reader
 	Publisher *clusterview.Publisher
 	Monitor   *monitor.Monitor
-	Disks     *disks.Monitor
+	Slots     *slots.Lister
 	Stored    *statefile.Store
 	// State has the initial state. Only the Executor may set it afterwards.
 	State     *snapshot.Latest[reconcile.State]
 	Snapshots snapshot.Source
-	Progress  *report.Progress
+	Progress  *progress.Progress
 
 	// Wake must be notified when the next step may have changed, and Published after each publication.
 	Wake, Published mono.Signal
@@ -113,12 +113,10 @@ type Options struct {
 
 // Executor runs the steps, and the few things that can't wait for a step to end.
 type Executor struct {
-	loop      *loop
-	instance  *instance
-	tasks     *upgradeTasks
-	reclaimer *walReclaimer
-	retainer  *retainer
-	lostWAL   *lostWALDetector
+	loop     *loop
+	instance *instance
+	tasks    *upgradeTasks
+	lostWAL  *lostWALDetector
 
 	// awaitedCheckpointer is CommitsAwaitCheckpointer of the previous sample.
 	awaitedCheckpointer atomic.Bool
@@ -130,12 +128,6 @@ func (e *Executor) RunSteps(ctx context.Context) { e.loop.run(ctx) }
 // RunUpgradeTasks executes each reconcile.UpgradeTask until ctx ends. It runs ANALYZE, and creates and deletes the
 // directories of the other major version, but never touches the postmaster or the data directory in use.
 func (e *Executor) RunUpgradeTasks(ctx context.Context) { e.tasks.run(ctx) }
-
-// RunCheckpoints requests a checkpoint whenever a slot has released the WAL of an absent consumer, until ctx ends.
-func (e *Executor) RunCheckpoints(ctx context.Context) { e.reclaimer.run(ctx) }
-
-// RunRetention creates, advances and drops cluster.RetentionSlot, until ctx ends.
-func (e *Executor) RunRetention(ctx context.Context) { e.retainer.run(ctx) }
 
 // RunPositionWriter saves each published replay position in the keeper's state file, until ctx ends.
 func (e *Executor) RunPositionWriter(ctx context.Context) { e.lostWAL.run(ctx) }

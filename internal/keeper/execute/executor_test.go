@@ -29,9 +29,7 @@ func reachableMethods(t reflect.Type) []string {
 // If this test fails, either make the new work a step, or add it to the table in doc/internals/architecture.md.
 func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 	allowed := map[string][]string{
-		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
-		"reclaimer": {"Checkpoint"},
-		"retainer":  {"AdvanceSlot", "CreateSlot", "DropSlot", "FreeSlots", "Slots"},
+		"tasks": {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
 	}
 	for field := range reflect.TypeFor[Executor]().Fields() {
 		if field.Name == "loop" || field.Name == "instance" { // the steps, and the shutdown that follows them

@@ -9,8 +9,8 @@ import (
 
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
@@ -44,8 +44,8 @@ type inspector struct {
 	memory  *memory
 	inputs  inputSource
 
-	activity      *report.Activity
-	history       *report.History
+	activity      *progress.Activity
+	history       *progress.History
 	statusChanged mono.Signal
 	transitions   *log.Transitions
 	log           *zap.Logger

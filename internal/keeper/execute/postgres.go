@@ -51,10 +51,7 @@ type Client interface {
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
 	RegexpError(ctx context.Context, pattern string) (reason string, err error)
 
-	Slots(ctx context.Context) ([]postgresql.Slot, error)
-	FreeSlots(ctx context.Context) (int, error)
 	CreateSlot(ctx context.Context, name string) error
-	AdvanceSlot(ctx context.Context, name string, to wal.LSN) error
 	DropSlot(ctx context.Context, name string) error
 	CreateMarkers(ctx context.Context, names []string) ([]string, error)
 	EnableSlotFailover(ctx context.Context, name string) error
@@ -65,6 +62,11 @@ type Client interface {
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	IdentifySystem(ctx context.Context, peer postgresql.Source) (postgresql.Identity, error)
 	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
+}
+
+// checkpointer requests a checkpoint, and waits for it.
+type checkpointer interface {
+	Checkpoint(ctx context.Context, unlogged bool) error
 }
 
 // DataDirectory reads and changes the server's files. See datadir.Dir, pgwal.Fetcher and provision.Provisioner.

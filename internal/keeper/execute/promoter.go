@@ -13,8 +13,8 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
@@ -64,7 +64,7 @@ type promoter struct {
 	monitor *monitor.Monitor
 	stored  *statefile.Store
 	memory  *memory
-	history *report.History
+	history *progress.History
 	log     *zap.Logger
 	clock   mono.Clock
 }

@@ -12,8 +12,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/postgresql"
@@ -50,7 +50,7 @@ type provisioner struct {
 	stored   *statefile.Store
 	origin   originWriter
 	memory   *memory
-	activity *report.Activity
+	activity *progress.Activity
 	log      *zap.Logger
 }
 
@@ -159,7 +159,7 @@ func (p *provisioner) initPITR(ctx context.Context, run reconcile.Run) error {
 }
 
 // restoreOutput returns the function that receives the output of a dataRestoreCommand. Each line counts as progress.
-func restoreOutput(log *zap.Logger, activity *report.Activity) func(line string) {
+func restoreOutput(log *zap.Logger, activity *progress.Activity) func(line string) {
 	return func(line string) {
 		log.Info("data restore command", zap.String("output", line))
 		activity.RecordProgress()

@@ -12,8 +12,8 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
@@ -56,9 +56,9 @@ type rejoiner struct {
 	origin  originWriter
 	memory  *memory
 
-	activity *report.Activity
-	history  *report.History
-	metrics  *report.Metrics
+	activity *progress.Activity
+	history  *progress.History
+	metrics  *progress.Metrics
 	log      *zap.Logger
 	clock    mono.Clock
 

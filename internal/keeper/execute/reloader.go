@@ -11,8 +11,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
@@ -53,8 +53,8 @@ type reloader struct {
 	inputs   inputSource
 	canceler *canceler
 
-	metrics     *report.Metrics
-	compatLog   *report.CompatLog
+	metrics     *progress.Metrics
+	compatLog   *progress.CompatLog
 	transitions *log.Transitions
 	log         *zap.Logger
 }

@@ -3,9 +3,6 @@ package execute
 import (
 	"context"
 	"errors"
-	"reflect"
-	"slices"
-	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -13,8 +10,9 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/snapshot"
+	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
@@ -23,11 +21,10 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// slotManager lists and changes the replication slots of the running instance. A failure never blocks another step:
+// slotManager changes the replication slots of the running instance. A failure never blocks another step:
 // the slots count as unknown for one sleepInterval, and the change is then retried.
 type slotManager struct {
 	client interface {
-		Slots(ctx context.Context) ([]postgresql.Slot, error)
 		CreateSlot(ctx context.Context, name string) error
 		DropSlot(ctx context.Context, name string) error
 		CreateMarkers(ctx context.Context, names []string) ([]string, error)
@@ -35,19 +32,14 @@ type slotManager struct {
 	dataDir interface {
 		RemoveUserSlots(ctx context.Context) ([]string, error)
 	}
-	monitor   *monitor.Monitor
-	stored    *statefile.Store
-	reclaimer *walReclaimer
+	monitor *monitor.Monitor
+	stored  *statefile.Store
 
-	listed      *snapshot.Latest[[]postgresql.Slot]     // report.Progress.Slots
-	logical     *snapshot.Latest[*cluster.LogicalSlots] // report.Progress.LogicalSlots
-	failure     *snapshot.Latest[string]                // report.Progress.SlotError
-	changed     mono.Signal
+	lister      *slots.Lister
+	progress    *progress.Progress
 	transitions *log.Transitions
 
 	failedAt mono.Time // zero if the last change succeeded
-	// initial has each slot as it was first listed since its creation, or since the start of the keeper.
-	initial snapshot.Latest[[]postgresql.Slot]
 }
 
 // list returns the slots of the observed instance, or nil if they are unknown.
@@ -55,60 +47,7 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View, o postgre
 	if !m.failedAt.IsZero() && m.transitions.Clock.Since(m.failedAt) < view.Settings().SleepInterval.Duration {
 		return nil
 	}
-
-	ctx, cancel := view.WithRequestTimeout(ctx)
-	defer cancel()
-	found, err := m.client.Slots(ctx)
-	if err != nil {
-		m.transitions.Logger.Debug("cannot list the replication slots", zap.Error(err))
-		return nil
-	}
-	m.reclaimer.observe(m.listed.Get(), found)
-	o.Slots = found
-	m.publish(view, o)
-
-	initial := slices.Clone(found)
-	for i, slot := range found {
-		if earlier, ok := postgresql.FindSlot(m.initial.Get(), slot.Name); ok {
-			initial[i] = earlier
-		}
-	}
-	m.initial.Set(initial)
-	return append([]postgresql.Slot{}, found...)
-}
-
-// ListLogicalSlots updates a primary's logical slots for the keeper's last info, because the successor marks only those
-// that were published. It may be called only after the loops have ended.
-func (e *Executor) ListLogicalSlots(ctx context.Context) {
-	const timeout = 500 * time.Millisecond // a failover may be waiting for that info
-	observed := e.loop.monitor.Observation()
-	mayHaveSlots := postgresql.AllowsLogicalSlots(observed.MajorVersion, observed.FileParameters["wal_level"])
-	if !observed.Queried || !observed.Primary || !mayHaveSlots {
-		return
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	e.loop.units.slots.list(ctx, e.loop.reader.View(), observed)
-}
-
-// publish records the listed slots for the keeper's info. A change of the logical slots is published at once, because
-// a slot that the sentinel has not recorded would be lost silently.
-func (m *slotManager) publish(view clusterview.View, o postgresql.Observation) {
-	var logical *cluster.LogicalSlots
-	if view.Data != nil && o.Primary {
-		if slots := reconcile.LogicalSlots(view.Data, o); !slots.IsZero() || !view.Data.Cluster.Status.LogicalSlots.IsZero() {
-			logical = &slots
-		}
-	}
-	sameCopies := slices.Equal(postgresql.SyncedSlots(m.listed.Get()), postgresql.SyncedSlots(o.Slots))
-	isUnchanged := sameCopies && reflect.DeepEqual(m.logical.Get(), logical)
-
-	m.listed.Set(o.Slots)
-	m.logical.Set(logical)
-	if !isUnchanged {
-		m.changed.Notify()
-	}
+	return m.lister.List(ctx, view, o)
 }
 
 // mark creates markers for lost logical slots. It only logs a failure, because the record of the slots keeps the
@@ -139,7 +78,7 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd
 				append(slotFields(name, cd), zap.Error(err))...)
 			m.failedAt = m.transitions.Clock()
 			if repeated {
-				m.failure.Set(message + " " + name + ", retrying: " + err.Error())
+				m.progress.SetSlotError(message + " " + name + ", retrying: " + err.Error())
 			}
 		}
 	}
@@ -154,8 +93,7 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd
 	}
 
 	for _, name := range step.Create {
-		isReplaced := func(s postgresql.Slot) bool { return s.Name == name }
-		m.initial.Set(slices.DeleteFunc(slices.Clone(m.initial.Get()), isReplaced))
+		m.lister.Forget(name)
 		if err := m.client.CreateSlot(ctx, name); err != nil {
 			fail(name, zap.ErrorLevel, "cannot create replication slot", err)
 			continue
@@ -167,7 +105,7 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd
 // clearFailure records that the slots are as required.
 func (m *slotManager) clearFailure() {
 	m.failedAt = 0
-	m.failure.Set("")
+	m.progress.SetSlotError("")
 }
 
 // slotFields returns the fields with which a slot is logged: its name, and the keeper whose standby uses it, if any.

@@ -7,8 +7,8 @@ import (
 
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
@@ -51,7 +51,7 @@ func (m *memory) trySave(topic string, change state.Change) {
 }
 
 // closeOutage adds an outage to the history if it is over. The instance must accept connections.
-func closeOutage(m *memory, history *report.History, primary bool) {
+func closeOutage(m *memory, history *progress.History, primary bool) {
 	if s := m.get(); s.OutageIsOver() {
 		m.apply(reconcile.OutageClosed)
 		history.Add(s.Outage.Code, s.Outage.Summary(time.Now(), primary))

@@ -8,8 +8,8 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/log"
 	"stolon/internal/mono"
@@ -18,7 +18,7 @@ import (
 
 // stepReporter logs and publishes what the loop is doing, and why a step has failed.
 type stepReporter struct {
-	progress    *report.Progress
+	progress    *progress.Progress
 	snapshots   snapshot.Source
 	changed     mono.Signal
 	transitions *log.Transitions
@@ -33,7 +33,7 @@ func (r stepReporter) setActivity(text string) {
 
 // succeeded ends the report of a failure, unless that was another step's. It reports whether no failure is left.
 func (r stepReporter) succeeded(step reconcile.Step) bool {
-	if failed := r.progress.StepFailure.Get().Step; failed != "" && failed != step.Traits().Name {
+	if failed := r.progress.StepFailure().Step; failed != "" && failed != step.Traits().Name {
 		return false
 	}
 	r.clearFailure()
@@ -42,7 +42,7 @@ func (r stepReporter) succeeded(step reconcile.Step) bool {
 
 func (r stepReporter) clearFailure() {
 	r.transitions.LogTransition("step", "", zap.InfoLevel, "")
-	r.progress.StepFailure.Set(report.StepFailure{})
+	r.progress.SetStepFailure(progress.StepFailure{})
 }
 
 func (r stepReporter) canceled(step reconcile.Step) {
@@ -57,10 +57,10 @@ func (r stepReporter) failed(in reconcile.Input, step reconcile.Step, err error)
 		zap.String("step", traits.Name), zap.Stringer("why", step.Why()), zap.Error(err))
 
 	retrying := ", retrying: " + err.Error()
-	failure := report.StepFailure{Step: traits.Name}
+	failure := progress.StepFailure{Step: traits.Name}
 	if traits.Problem != "" {
 		failure.Problem = traits.Problem + retrying
-	} else if r.progress.StepFailure.Get().Step == traits.Name {
+	} else if r.progress.StepFailure().Step == traits.Name {
 		failure.Problem = fmt.Sprintf("the step %q keeps failing", traits.Name) + retrying
 	}
 	if db := in.DB(); db != nil {
@@ -70,7 +70,7 @@ func (r stepReporter) failed(in reconcile.Input, step reconcile.Step, err error)
 		failure.Source = postgresql.SourceFaultOf(err)
 		failure.Source.DB = resync.FollowedDB
 	}
-	r.progress.StepFailure.Set(failure)
+	r.progress.SetStepFailure(failure)
 
 	if traits.Activity != "" {
 		r.setActivity(cmp.Or(failure.Problem, message+retrying))
@@ -82,11 +82,11 @@ func (r stepReporter) failed(in reconcile.Input, step reconcile.Step, err error)
 // reconcile.FetchArchivedWAL stays, because there is no step between its attempts.
 func (r stepReporter) settled(in reconcile.Input, step reconcile.Step) bool {
 	needsArchive := in.Observed.IsStandby() && !in.Observed.ReceiverUp
-	fetchFails := needsArchive && r.progress.StepFailure.Get().Step == reconcile.FetchArchivedWAL{}.Traits().Name
+	fetchFails := needsArchive && r.progress.StepFailure().Step == reconcile.FetchArchivedWAL{}.Traits().Name
 	if !fetchFails {
 		r.clearFailure()
 	}
-	r.progress.Activity.Set(report.IdleActivity(r.snapshots.Load(), step.Why()))
+	r.progress.Activity.Set(progress.IdleActivity(r.snapshots.Load(), step.Why()))
 	return !fetchFails
 }
 
@@ -103,7 +103,7 @@ func (r stepReporter) logReason(step reconcile.Step) {
 
 // converged reports that the instance matches the cluster data.
 func (r stepReporter) converged(in reconcile.Input) {
-	r.progress.Metrics.RecordConverged(r.snapshots.Load())
+	r.progress.Metrics.RecordConverged(r.snapshots.Load().Input(in.Now))
 	logIgnoredSettings(r.transitions, in, in.DB())
 	r.progress.CompatLog.LogConverged()
 }

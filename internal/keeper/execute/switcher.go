@@ -13,7 +13,7 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -58,7 +58,7 @@ type switcher struct {
 	publisher *clusterview.Publisher
 	monitor   *monitor.Monitor
 	snapshots snapshot.Source
-	slots     *snapshot.Latest[[]postgresql.Slot] // report.Progress.Slots
+	slots     *slots.Lister
 	memory    *memory
 	log       *zap.Logger
 	clock     mono.Clock
@@ -180,11 +180,11 @@ func (s *switcher) updateInventory(
 	if sw.RefusesLoss {
 		ctx, cancel := context.WithTimeout(ctx, s.inventoryTimeout(sw))
 		defer cancel()
-		found := s.sql.UnloggedRows(ctx, report.MaxRecordedNames)
+		found := s.sql.UnloggedRows(ctx, cluster.MaxRecordedNames)
 		inventory.Unlogged, inventory.UnloggedCount = found.Unlogged, found.UnloggedCount
 		inventory.Incomplete = cmp.Or(found.Incomplete, inventory.Incomplete)
 	}
-	for _, name := range postgresql.ValidLogicalSlots(s.slots.Get()) {
+	for _, name := range postgresql.ValidLogicalSlots(s.slots.Latest().Slots) {
 		if !slices.Contains(inventory.LogicalSlots, name) {
 			inventory.Slots = append(slices.Clip(inventory.Slots), name)
 			inventory.LogicalSlots = append(slices.Clip(inventory.LogicalSlots), name)
@@ -204,5 +204,5 @@ func (s *switcher) inventoryTimeout(sw *cluster.Switchover) time.Duration {
 func (s *switcher) takeInventory(ctx context.Context, timeout time.Duration) cluster.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return s.sql.Inventory(ctx, report.MaxRecordedNames)
+	return s.sql.Inventory(ctx, cluster.MaxRecordedNames)
 }

@@ -8,8 +8,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
@@ -52,7 +52,7 @@ type upgrader struct {
 	monitor *monitor.Monitor
 	stored  *statefile.Store
 	memory  *memory
-	results upgradeResults
+	results *progress.Progress
 	log     *zap.Logger
 	clock   mono.Clock
 }
@@ -73,24 +73,6 @@ func upgradeOptions(in reconcile.Input, roles Roles) postgresql.UpgradeOptions {
 	}
 }
 
-// upgradeResults publishes the results of the steps and tasks of an upgrade.
-type upgradeResults struct {
-	latest  *snapshot.Latest[*cluster.UpgradeProgress]
-	changed mono.Signal
-}
-
-// publish reports that the keeper has done its part in the upgrade's phase. Errors may be nil.
-func (w upgradeResults) publish(u *cluster.Upgrade, notes []string, errs ...error) {
-	progress := &cluster.UpgradeProgress{ID: u.ID, Phase: u.Phase, Notes: notes}
-	for _, err := range errs {
-		if err != nil {
-			progress.Errors = append(progress.Errors, err.Error())
-		}
-	}
-	w.latest.Set(progress)
-	w.changed.Notify()
-}
-
 // runUpgrade executes reconcile.RunUpgrade. The sentinel aborts the upgrade after a failure.
 func (u *upgrader) runUpgrade(ctx context.Context, in reconcile.Input, upgrade *cluster.Upgrade) error {
 	var notes []string
@@ -104,7 +86,7 @@ func (u *upgrader) runUpgrade(ctx context.Context, in reconcile.Input, upgrade *
 		notes, err = u.programs.Run(ctx, upgradeOptions(in, u.credentials.Roles()))
 		u.log.Info("pg_upgrade has ended", zap.Duration("duration", u.clock.Since(began)), zap.Error(err))
 	}
-	u.results.publish(upgrade, notes, err)
+	u.results.RecordUpgrade(upgrade, notes, err)
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -27,7 +28,7 @@ type upgradeTasks struct {
 
 	reader  *clusterview.Reader
 	inputs  inputSource
-	results upgradeResults
+	results *progress.Progress
 	log     *zap.Logger
 
 	wake     mono.Signal
@@ -92,7 +93,7 @@ func (t *upgradeTasks) execute(ctx context.Context, in reconcile.Input, task rec
 		t.log.Warn("a part of the upgrade has failed", zap.Error(err))
 	}
 	if task.ID != "" {
-		t.results.publish(in.Data.Upgrade(), notes, errs...)
+		t.results.RecordUpgrade(in.Data.Upgrade(), notes, errs...)
 	}
 	return nil
 }

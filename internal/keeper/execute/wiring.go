@@ -19,18 +19,12 @@ func New(o Options) *Executor {
 		upgrader: w.newUpgrader(), maintainer: w.newMaintainer(),
 	}
 	return &Executor{
-		loop:      w.newLoop(units),
-		instance:  w.instance,
-		reclaimer: w.slots.reclaimer,
-		lostWAL:   w.instance.lostWAL,
-		retainer: &retainer{
-			client: o.Client, reader: o.Cluster, snapshots: o.Snapshots, disks: o.Disks, memory: w.memory,
-			transitions: o.Transitions, listed: &w.Progress.Slots, current: &w.Progress.Retention,
-			initial: &w.slots.initial, released: w.slots.reclaimer.released,
-		},
+		loop:     w.newLoop(units),
+		instance: w.instance,
+		lostWAL:  w.instance.lostWAL,
 		tasks: &upgradeTasks{
 			programs: o.Upgrader, credentials: o.Credentials, reader: o.Cluster, inputs: w.inputs,
-			results: units.upgrader.results, log: w.log, wake: mono.NewSignal(),
+			results: o.Progress, log: w.log, wake: mono.NewSignal(),
 		},
 	}
 }
@@ -86,9 +80,7 @@ func (w *wiring) createInstanceUnits() {
 	}
 	w.slots = &slotManager{
 		client: w.Client, dataDir: w.DataDirectory, monitor: w.Monitor, stored: w.Stored,
-		listed: &w.Progress.Slots, failure: &w.Progress.SlotError, transitions: w.Transitions,
-		logical: &w.Progress.LogicalSlots, changed: w.Changed,
-		reclaimer: &walReclaimer{client: w.Client, disks: w.Disks, log: w.log, released: mono.NewSignal()},
+		lister: w.Slots, progress: w.Progress, transitions: w.Transitions,
 	}
 	w.walFetcher = &walFetcher{
 		process: w.Postmaster, dataDir: w.DataDirectory,
@@ -113,7 +105,7 @@ func (w *wiring) newSwitcher() *switcher {
 	return &switcher{
 		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, instance: w.instance,
 		reader: w.Cluster, publisher: w.Publisher, monitor: w.Monitor, snapshots: w.Snapshots, memory: w.memory,
-		slots: &w.Progress.Slots, log: w.log, clock: w.clock,
+		slots: w.Slots, log: w.log, clock: w.clock,
 	}
 }
 
@@ -140,7 +132,7 @@ func (w *wiring) newUpgrader() *upgrader {
 	return &upgrader{
 		programs: w.Upgrader, credentials: w.Credentials, instance: w.instance, oldData: w.oldData,
 		monitor: w.Monitor, stored: w.Stored, memory: w.memory,
-		results: upgradeResults{latest: &w.Progress.Upgrade, changed: w.Changed}, log: w.log, clock: w.clock,
+		results: w.Progress, log: w.log, clock: w.clock,
 	}
 }
 

@@ -27,6 +27,7 @@ const (
 
 // RunCheckups periodically collects the facts that "stolonctl doctor" evaluates. The next heartbeat publishes them.
 func (r *Reporter) RunCheckups(ctx context.Context) {
+	var failovers int64
 	var sizes cluster.Sizes
 	var measured sizesMeasurement
 	var dueAt mono.Time
@@ -39,7 +40,7 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 	var commitGuard bool             // the same, for what stolonctl says about that election
 
 	for mono.Sleep(ctx, checkupPollInterval) {
-		r.recordEmptiedTables(ctx)
+		failovers = r.recordEmptiedTables(ctx, failovers)
 
 		now := r.opts.Clock()
 		report := r.opts.Snapshots.Load().Instance
@@ -121,7 +122,7 @@ func (r *Reporter) currentCheckup(s snapshot.Snapshot) *cluster.Checkup {
 	checkup := *latest
 	checkup.Volumes = r.opts.Disks.Volumes()
 	if s.Instance.Queried {
-		checkup.RetainingSlots = RetainingSlots(r.Slots.Get(), cluster.WALVolume(checkup.Volumes))
+		checkup.RetainingSlots = r.opts.Slots().Retaining(cluster.WALVolume(checkup.Volumes))
 	}
 	return &checkup
 }

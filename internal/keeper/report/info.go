@@ -18,8 +18,9 @@ import (
 // Info returns the keeper's info as it is to be published now, and when the last inspection of the instance began.
 func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	masterPosition := r.opts.MasterWatch.MasterPosition() // read first, so that it is no newer than the sample
-	s, activity := r.opts.Snapshots.Load(), r.Activity.get()
+	s, activity := r.opts.Snapshots.Load(), r.opts.Progress.Activity.Latest()
 	in, watch := s.Input(r.opts.Clock()), r.opts.MasterWatch.Status()
+	listing := r.opts.Slots()
 	canBeMaster, canBeSync := r.opts.Identity.CanBeMaster, r.opts.Identity.CanBeSynchronousReplica
 
 	info = cluster.KeeperInfo{
@@ -56,18 +57,18 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Paused:       s.State.AckedPauseID,
 		Results:      r.results(s),
 
-		Activity:      activity.description,
-		ActivitySince: activity.since,
-		Progress:      activity.progress + s.Instance.Progress,
-		BaseBackup:    activity.transfer,
+		Activity:      activity.Description,
+		ActivitySince: activity.Since,
+		Progress:      activity.Progress + s.Instance.Progress,
+		BaseBackup:    activity.Transfer,
 		SourceFault:   r.stepFailure(s).Source,
 		Problems:      r.problems(s),
-		Events:        r.History.entries.Get(),
+		Events:        r.opts.Progress.History.Latest(),
 		Checkup:       r.currentCheckup(s),
-		SyncedSlots:   postgresql.SyncedSlots(r.Slots.Get()),
-		FailoverSlots: failoverSlots(r.Slots.Get(), s.Cluster.Settings()),
-		LogicalSlots:  r.LogicalSlots.Get(),
-		Retention:     r.Retention.Get(),
+		SyncedSlots:   listing.Synced(),
+		FailoverSlots: listing.Failover(s.Cluster.Settings()),
+		LogicalSlots:  listing.Logical,
+		Retention:     r.opts.Retention(),
 		DegradedDisks: r.opts.Disks.Degraded(s.ServesWrites()),
 		Archive:       r.opts.Archive(),
 
@@ -76,7 +77,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 
 		KeepsOldVersion: s.Instance.KeepsOldVersion,
 	}
-	info.Problems = append(info.Problems, r.logicalSlotProblems(s)...)
+	info.Problems = append(info.Problems, listing.Problems(s)...)
 	info.HostFault = hostFault(info)
 	if text := r.opts.MasterWatch.Status().Loss; text != "" {
 		info.Problems = append(info.Problems, event.NewProblem(event.KeeperLostMaster, text))
@@ -91,7 +92,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		info.SwitchoverProgress = &progress
 	}
 	if s.Cluster.Data.Upgrade() != nil {
-		info.UpgradeProgress = r.Upgrade.Get()
+		info.UpgradeProgress = r.opts.Progress.Upgrade()
 	}
 	if segment := s.Instance.RecoverySegment; segment != "" && s.State.IsStarting() {
 		info.Activity = "it is recovering, at WAL segment " + segment

@@ -10,9 +10,6 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// MaxRecordedNames is how many unlogged relations the inventory of a switchover names.
-const MaxRecordedNames = 10
-
 // OperationChanged wakes the goroutines that execute operations.
 func (r *Reporter) OperationChanged() {
 	r.wakePreview.Notify()
@@ -56,7 +53,7 @@ func (r *Reporter) preview(ctx context.Context, cd *cluster.ClusterData, args cl
 			warning = "the other site's replay lags or is paused; the demotion fails unless it catches up within --timeout"
 		}
 	}
-	inventory := r.opts.Client.Inventory(ctx, MaxRecordedNames)
+	inventory := r.opts.Client.Inventory(ctx, cluster.MaxRecordedNames)
 	return cluster.Result{State: cluster.OperationSucceeded, Inventory: &inventory, Warning: warning}
 }
 

@@ -6,17 +6,18 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/assess"
+	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
 // stepFailure returns the last failure of a step, or the zero value unless that concerns the keeper's current DB.
-func (r *Reporter) stepFailure(s snapshot.Snapshot) StepFailure {
-	if failure, db := r.StepFailure.Get(), s.Cluster.DB(); db != nil && failure.DB == db.UID {
+func (r *Reporter) stepFailure(s snapshot.Snapshot) progress.StepFailure {
+	if failure, db := r.opts.Progress.StepFailure(), s.Cluster.DB(); db != nil && failure.DB == db.UID {
 		return failure
 	}
-	return StepFailure{}
+	return progress.StepFailure{}
 }
 
 // problems returns the problems of the keeper's DB.
@@ -31,7 +32,7 @@ func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 	if failure := r.stepFailure(s); failure.Problem != "" && failure.Source.DB == "" {
 		add(event.StepFails, failure.Problem)
 	}
-	for _, failure := range []string{r.SlotError.Get(), s.State.Maintenance.PasswordError} {
+	for _, failure := range []string{r.opts.Progress.SlotError(), s.State.Maintenance.PasswordError} {
 		if failure != "" && s.Sample() != nil {
 			add(event.StepFails, failure)
 		}

@@ -20,6 +20,8 @@ import (
 	"stolon/internal/keeper/commits"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/masterwatch"
+	"stolon/internal/keeper/progress"
+	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -83,6 +85,9 @@ type Options struct {
 	// ReplicationLogins returns a source once for each password that the replication role may have.
 	ReplicationLogins func(postgresql.Source) []postgresql.Source
 
+	Progress      *progress.Progress
+	Slots         func() slots.Listing
+	Retention     func() cluster.Retention
 	Monitor       Monitor
 	Disks         *disks.Monitor
 	MasterWatch   *masterwatch.Watcher
@@ -97,44 +102,13 @@ type Options struct {
 	// Changed is notified when the result of Info has changed, and should be published.
 	Changed      mono.Signal
 	StoreTimeout time.Duration
-	Health       *health.Health
 	Clock        mono.Clock
 	Log          *zap.Logger
-}
-
-// Progress is what the steps report about themselves. reconcile.Next never depends on it.
-type Progress struct {
-	Activity  *Activity
-	History   *History
-	Metrics   *Metrics
-	CompatLog *CompatLog
-
-	StepFailure snapshot.Latest[StepFailure]
-	// Slots are the instance's replication slots as they were last listed.
-	Slots snapshot.Latest[[]postgresql.Slot]
-	// LogicalSlots is cluster.KeeperInfo.LogicalSlots.
-	LogicalSlots snapshot.Latest[*cluster.LogicalSlots]
-	// Retention is the last result of retention.Next.
-	Retention snapshot.Latest[cluster.Retention]
-	// SlotError is "" unless a change of the slots has failed repeatedly.
-	SlotError snapshot.Latest[string]
-	// Upgrade is the keeper's result in the last phase of an upgrade in which it had a part, or nil.
-	Upgrade snapshot.Latest[*cluster.UpgradeProgress]
-}
-
-// StepFailure is the last failure of a step. It lasts until a step of that name succeeds, or there is none to execute.
-type StepFailure struct {
-	Step    string // reconcile.Traits.Name
-	DB      string // UID
-	Problem string // "" if the failure is not published
-	// Source is published instead of Problem, unless it is zero.
-	Source cluster.SourceFault
 }
 
 // Reporter combines the latest snapshot, the Progress and the results of its own queries. It is safe for concurrent
 // use.
 type Reporter struct {
-	Progress
 	opts Options
 
 	connections       *standbyLoginTester
@@ -152,17 +126,16 @@ type Reporter struct {
 func New(o Options) *Reporter {
 	r := &Reporter{opts: o, wakePreview: mono.NewSignal(), wakeExtensions: mono.NewSignal()}
 	r.connections = newStandbyLoginTester(&r.opts)
-	r.Activity = &Activity{health: o.Health, snapshots: o.Snapshots, clock: o.Clock}
-	r.History = &History{snapshots: o.Snapshots, changed: o.Changed}
-	r.Metrics = newMetrics()
-	r.CompatLog = &CompatLog{log: o.Log, snapshots: o.Snapshots}
 	o.Dependencies.AddFiles(r.certificateFiles)
 	return r
 }
 
 // Register registers the metrics, unless registerer is nil.
 func (r *Reporter) Register(registerer prometheus.Registerer) error {
-	return r.Metrics.register(registerer, snapshotCollector{r})
+	if registerer == nil {
+		return nil
+	}
+	return registerer.Register(snapshotCollector{r})
 }
 
 // RunUpstreamProbe tests a standby's login at its upstream until ctx ends.

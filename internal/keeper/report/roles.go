@@ -18,12 +18,6 @@ func (r *Reporter) ServeHealth(mux *http.ServeMux) {
 		func(maxLag uint64) string { return whyNotReplica(r.opts.Snapshots.Load(), maxLag, r.opts.Clock()) })
 }
 
-// RecordUpToDate records that the view's cluster data is current.
-func (r *Reporter) RecordUpToDate() {
-	r.Metrics.RecordClusterData()
-	r.Activity.UpdateHealth() // a step may outlast the readiness
-}
-
 // whyNotPrimary returns "" if the instance accepts writes, and proxies forward their clients to it.
 func whyNotPrimary(s snapshot.Snapshot, now mono.Time) string {
 	switch upToDateAt := s.Cluster.UpToDateAt; {

@@ -1,8 +1,9 @@
-package report
+package progress
 
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"stolon/internal/cluster"
@@ -17,12 +18,17 @@ type History struct {
 	changed   mono.Signal
 	entries   snapshot.Latest[[]cluster.HistoryEntry]
 	adding    sync.Mutex
-	// failedOver is true from FailedOver until Reporter.recordEmptiedTables has run.
-	failedOver snapshot.Latest[bool]
+	failovers atomic.Int64
 }
 
 // FailedOver reports that the instance has been promoted without a switchover, which would have recorded its losses.
-func (h *History) FailedOver() { h.failedOver.Set(true) }
+func (h *History) FailedOver() { h.failovers.Add(1) }
+
+// Failovers counts the calls of FailedOver.
+func (h *History) Failovers() int64 { return h.failovers.Load() }
+
+// Latest returns the events, the oldest first.
+func (h *History) Latest() []cluster.HistoryEntry { return h.entries.Get() }
 
 // Add publishes an event.
 func (h *History) Add(code event.Code, why string) {

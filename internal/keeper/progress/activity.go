@@ -1,4 +1,4 @@
-package report
+package progress
 
 import (
 	"sync"
@@ -22,22 +22,24 @@ type Activity struct {
 	clock     mono.Clock
 
 	mu        sync.Mutex
-	current   activityStatus
+	current   ActivityStatus
 	readiness readiness
 }
 
-type activityStatus struct {
-	// description is "" if the instance is ready.
-	description string
-	// since is when the activity began or last made progress.
-	since time.Time
-	// progress counts the calls of RecordProgress.
-	progress uint64
-	// transfer is nil unless a base backup or a rewind is in progress.
-	transfer *cluster.BaseBackupProgress
+// ActivityStatus is the state of an Activity.
+type ActivityStatus struct {
+	// Description is "" if the instance is ready.
+	Description string
+	// Since is when the activity began or last made progress.
+	Since time.Time
+	// Progress counts the calls of RecordProgress.
+	Progress uint64
+	// Transfer is nil unless a base backup or a rewind is in progress.
+	Transfer *cluster.BaseBackupProgress
 }
 
-func (a *Activity) get() activityStatus {
+// Latest returns the current state.
+func (a *Activity) Latest() ActivityStatus {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.current
@@ -48,12 +50,12 @@ func (a *Activity) Set(description string) {
 	a.mu.Lock()
 	switch description {
 	case "":
-		a.current.since = time.Time{}
-	case a.current.description:
+		a.current.Since = time.Time{}
+	case a.current.Description:
 	default:
-		a.current.since = cluster.Published(time.Now())
+		a.current.Since = cluster.Published(time.Now())
 	}
-	a.current.description = description
+	a.current.Description = description
 	a.mu.Unlock()
 
 	a.UpdateHealth()
@@ -63,15 +65,15 @@ func (a *Activity) Set(description string) {
 func (a *Activity) RecordProgress() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.current.progress++
-	a.current.since = cluster.Published(time.Now())
+	a.current.Progress++
+	a.current.Since = cluster.Published(time.Now())
 }
 
 // SetTransfer sets the progress of a base backup or a rewind, or nil after it.
 func (a *Activity) SetTransfer(progress *cluster.BaseBackupProgress) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.current.transfer = progress
+	a.current.Transfer = progress
 }
 
 // UpdateHealth passes the activity to the readiness endpoint.
@@ -80,7 +82,7 @@ func (a *Activity) UpdateHealth() {
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.health.SetWaiting(a.readiness.update(s, a.current.description, a.clock()))
+	a.health.SetWaiting(a.readiness.update(s, a.current.Description, a.clock()))
 }
 
 // readiness keeps reporting a keeper as ready during a change of master or a restart, if it was ready before. In a

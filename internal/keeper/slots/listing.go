@@ -1,4 +1,4 @@
-package report
+package slots
 
 import (
 	"cmp"
@@ -18,13 +18,23 @@ const (
 	maxReportedSlots = 5
 )
 
-// RetainingSlots returns cluster.Checkup.RetainingSlots. disk holds the WAL, and is zero if it is unknown.
+// Listing has the instance's replication slots as they were last listed.
+type Listing struct {
+	Slots []postgresql.Slot
+	// Logical is cluster.KeeperInfo.LogicalSlots.
+	Logical *cluster.LogicalSlots
+}
+
+// Synced returns cluster.KeeperInfo.SyncedSlots.
+func (l Listing) Synced() []string { return postgresql.SyncedSlots(l.Slots) }
+
+// Retaining returns cluster.Checkup.RetainingSlots. disk holds the WAL, and is zero if it is unknown.
 //
 // A slot fills the disk once it retains a quarter of what is still free. At a constant rate of WAL, the operator then
 // has four times as long as it has taken to get there.
-func RetainingSlots(slots []postgresql.Slot, disk cluster.Volume) []cluster.RetainingSlot {
+func (l Listing) Retaining(disk cluster.Volume) []cluster.RetainingSlot {
 	var found []cluster.RetainingSlot
-	for _, s := range slots {
+	for _, s := range l.Slots {
 		if s.Name == cluster.RetentionSlot { // the keeper limits it
 			continue
 		}
@@ -40,9 +50,9 @@ func RetainingSlots(slots []postgresql.Slot, disk cluster.Volume) []cluster.Reta
 	return found[:min(len(found), maxReportedSlots)]
 }
 
-// failoverSlots returns cluster.KeeperInfo.FailoverSlots.
-func failoverSlots(slots []postgresql.Slot, settings cluster.Settings) (names []string) {
-	for _, s := range slots {
+// Failover returns cluster.KeeperInfo.FailoverSlots.
+func (l Listing) Failover(settings cluster.Settings) (names []string) {
+	for _, s := range l.Slots {
 		if settings.SyncLogicalSlots && s.Failover && !s.Lost {
 			names = append(names, s.Name)
 		}
@@ -50,9 +60,9 @@ func failoverSlots(slots []postgresql.Slot, settings cluster.Settings) (names []
 	return names
 }
 
-// logicalSlotProblems returns the problems of the master's logical slots.
-func (r *Reporter) logicalSlotProblems(s snapshot.Snapshot) []event.Problem {
-	logical := r.LogicalSlots.Get()
+// Problems returns the problems of the master's logical slots.
+func (l Listing) Problems(s snapshot.Snapshot) []event.Problem {
+	logical := l.Logical
 	if logical == nil || s.MasterDB() == nil {
 		return nil
 	}
@@ -64,7 +74,7 @@ func (r *Reporter) logicalSlotProblems(s snapshot.Snapshot) []event.Problem {
 	if !reconcile.SynchronizesSlots(s.Cluster.Data, s.Instance) || len(s.Cluster.Data.DBs) < 2 {
 		return problems
 	}
-	for _, slot := range r.Slots.Get() {
+	for _, slot := range l.Slots {
 		if slot.LacksFailover() && slot.Active {
 			interval := s.Cluster.Settings().SleepInterval.Duration
 			problems = append(problems, event.SlotWithoutFailover.Problem(slot.Name).With(event.Action{

@@ -1,4 +1,4 @@
-package report
+package slots
 
 import (
 	"testing"
@@ -23,7 +23,7 @@ func TestSlotIsReportedInRelationToFreeSpace(t *testing.T) {
 		{"limit that fits", postgresql.Slot{Retained: 13 * gb, Limited: true, SafeSize: gb}, 50 * gb, true, false},
 		{"limit beyond the disk", postgresql.Slot{Retained: gb, Limited: true, SafeSize: 9 * gb}, 3 * gb, true, true},
 	} {
-		got := RetainingSlots([]postgresql.Slot{tt.slot}, cluster.Volume{Free: tt.free, Total: 100 * gb})
+		got := Listing{Slots: []postgresql.Slot{tt.slot}}.Retaining(cluster.Volume{Free: tt.free, Total: 100 * gb})
 		if reported := len(got) == 1; reported != tt.reported || (reported && got[0].FillsDisk != tt.fillsDisk) {
 			t.Errorf("%s: got %+v, want reported %t, fills the disk %t", tt.name, got, tt.reported, tt.fillsDisk)
 		}
