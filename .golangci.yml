@@ -74,6 +74,7 @@ linters:
             - "**/internal/keeper/report/**"
             - "**/internal/keeper/snapshot/**"
             - "**/internal/keeper/progress/**"
+            - "**/internal/keeper/checks/**"
             - "**/internal/keeper/monitor/**"
             - "**/internal/keeper/disks/**"
             - "**/internal/keeper/masterwatch/**"

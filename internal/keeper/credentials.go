@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/execute"
-	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
@@ -158,7 +157,7 @@ func (c *credentials) checkAtUpstream(ctx context.Context, s snapshot.Snapshot, 
 		if followed == nil || followed.Status.ListenAddress == "" {
 			return p
 		}
-		source := report.LoginSource(db, followed)
+		source := conf.LoginSource(db, followed)
 		asSuperuser = func(password string) error {
 			_, err := c.client.InspectPeer(ctx, withLogin(source, c.setup.Superuser, password))
 			return err

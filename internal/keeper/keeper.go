@@ -2,9 +2,10 @@
 //
 // This package connects the keeper's components, and has what concerns the process as a whole: the claim of its UID
 // (claim.go), the passwords (credentials.go), the proxies' grants (grants.go) and the shutdown (shutdown.go). Package
-// reconcile decides, package execute changes the instance, and package report describes it.
+// reconcile decides on the steps, and package execute executes them. Each loop beside the steps has a package of its
+// own, and package report encodes their results.
 //
-// Start with Keeper.Run and Keeper.loops, which lists the goroutines. No mutex is held across a call to PostgreSQL or
+// Start with Keeper.Run, and with Keeper.build, which lists the parts. No mutex is held across a call to PostgreSQL or
 // the store.
 package keeper
 
@@ -19,12 +20,8 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/health"
-	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/commits"
-	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
-	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/progress"
 	"stolon/internal/keeper/report"
@@ -32,8 +29,6 @@ import (
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
-	"stolon/internal/keeper/tablespace"
-	"stolon/internal/keeper/unblock"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
@@ -49,33 +44,26 @@ type Keeper struct {
 	transitions *log.Transitions
 	stored      *statefile.Store
 
-	reader      *clusterview.Reader
-	monitor     *monitor.Monitor
-	disks       *disks.Monitor
-	masterWatch *masterwatch.Watcher
-	commits     *commits.Watcher
-	unblocker   *unblock.Unblocker
-	progress    *progress.Progress
-	slots       *slots.Lister
-	retainer    *slots.Retainer
-	reclaimer   *slots.Reclaimer
-	credentials *credentials
-	archiver    *archive.Archiver
-	grantor     *grantor
-	reporter    *report.Reporter
-	publisher   *clusterview.Publisher
-	executor    *execute.Executor
-	roleHook    *roleHook
+	// These are the parts that the claim and the shutdown use. wiring.go builds all.
+	reader    *clusterview.Reader
+	monitor   *monitor.Monitor
+	progress  *progress.Progress
+	slots     *slots.Lister
+	grantor   *grantor
+	reporter  *report.Reporter
+	publisher *clusterview.Publisher
+	executor  *execute.Executor
+	roleHook  *roleHook
+	// loops run concurrently until their context ends.
+	loops []func(context.Context)
 
 	snapshots snapshot.Source
 	claim     snapshot.Latest[uidClaim]
 	shutdown  snapshot.Latest[snapshot.ShutdownPhase]
 
-	claiming        *health.Loop // reports that the claim waits for another keeper
-	claimLost       mono.Signal
-	wakeExecutor    mono.Signal
-	wakeMasterWatch mono.Signal
-	statusChanged   mono.Signal // wakes the publisher
+	claiming      *health.Loop // reports that the claim waits for another keeper
+	claimLost     mono.Signal
+	statusChanged mono.Signal // wakes the publisher
 }
 
 // New validates the options and loads the local state.
@@ -92,27 +80,19 @@ func New(o Options) (*Keeper, error) {
 		return nil, err
 	}
 	k := &Keeper{
-		opts:            o,
-		log:             o.Log,
-		transitions:     log.NewTransitions(o.Log, o.Clock),
-		stored:          stored,
-		claiming:        o.Health.Loop("claim"),
-		claimLost:       mono.NewSignal(),
-		wakeExecutor:    mono.NewSignal(),
-		wakeMasterWatch: mono.NewSignal(),
-		statusChanged:   mono.NewSignal(),
+		opts:          o,
+		log:           o.Log,
+		transitions:   log.NewTransitions(o.Log, o.Clock),
+		stored:        stored,
+		claiming:      o.Health.Loop("claim"),
+		claimLost:     mono.NewSignal(),
+		statusChanged: mono.NewSignal(),
 	}
 	if err := k.loadIdentity(); err != nil {
 		return nil, err
 	}
-	if err := k.createComponents(); err != nil {
+	if err := k.build(); err != nil {
 		return nil, err
-	}
-
-	err = errors.Join(k.reporter.Register(o.Metrics), k.progress.Metrics.Register(o.Metrics),
-		k.disks.Register(o.Metrics), k.archiver.Register(o.Metrics), k.masterWatch.Register(o.Metrics))
-	if err != nil {
-		return nil, fmt.Errorf("register keeper metrics: %w", err)
 	}
 	return k, nil
 }
@@ -162,7 +142,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	loopCtx, stopLoops := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopLoops()
 	var loops sync.WaitGroup
-	for _, loop := range k.loops() {
+	for _, loop := range k.loops {
 		loops.Go(func() { loop(loopCtx) })
 	}
 
@@ -197,40 +177,6 @@ func (k *Keeper) servePeers(ctx context.Context) (stop func()) {
 		cancel()
 		server.Wait()
 	}
-}
-
-// loops returns the functions that run concurrently until their context ends. doc/internals/architecture.md describes
-// those that change something.
-func (k *Keeper) loops() []func(context.Context) {
-	var loops []func(context.Context)
-	add := func(enabled bool, more ...func(context.Context)) {
-		if enabled {
-			loops = append(loops, more...)
-		}
-	}
-
-	// The steps. Only they start, stop, configure or promote the instance, or replace its data.
-	add(true, k.executor.RunSteps)
-
-	// These loops change the instance or its files beside the steps, in the limited ways that their comments state.
-	add(true, k.unblocker.Run, k.reclaimer.Run, k.retainer.Run, k.credentials.run)
-	add(true, k.commits.Run)
-	add(k.opts.Upgrader != nil, k.executor.RunUpgradeTasks)
-	add(k.opts.Backlog != nil, k.archiver.Run)
-	tablespaces := tablespace.Watcher{Guard: k.opts.Tablespaces, View: k.reader.View, Transitions: k.transitions}
-	add(k.opts.Tablespaces != nil, tablespaces.Run)
-
-	// These loops write at most to the store and to the keeper's own state file.
-	add(true, k.reader.Run, k.publisher.Run, k.masterWatch.Run, k.grantor.run, k.executor.RunPositionWriter)
-
-	// These loops observe and report.
-	add(true, k.monitor.Run, k.disks.Run, k.reporter.RunUpstreamProbe, k.reporter.RunPreviews)
-	add(k.opts.Checkup != nil, k.reporter.RunCheckups)
-	add(true, k.reporter.RunConnectionTests)
-	add(k.opts.MissingExtensions != nil, k.reporter.RunExtensionChecks)
-	add(k.opts.LastRecord != nil, k.reporter.RunDataEndReader)
-	add(k.opts.RoleHook != nil, k.roleHook.run)
-	return loops
 }
 
 // ServeHealth registers the endpoints of report.Reporter.ServeHealth.

@@ -13,8 +13,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/keeper/checks/logins"
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/report"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store/kv/memory"
@@ -146,7 +146,7 @@ func TestNeedsReloadIsSetUntilReloadSucceeds(t *testing.T) {
 
 		rejected := &postgresql.LoginError{Failure: cluster.LoginRejected, Cause: errors.New("wrong password")}
 		h.pg.set(func() { h.pg.fails["log in"] = rejected })
-		synctest.Sleep(report.LoginInterval + 10*time.Second)
+		synctest.Sleep(logins.LoginInterval + 10*time.Second)
 		change(map[string]string{"work_mem": "11MB"})
 		if problems := h.info().Problems; !event.Contains(problems, event.NoLogin) {
 			t.Fatalf("problems = %v, want %s", problems, event.NoLogin)

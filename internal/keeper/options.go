@@ -15,47 +15,18 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
-	"stolon/internal/keeper/commits"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/report"
-	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/keeper/tablespace"
-	"stolon/internal/keeper/unblock"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 )
-
-// Postmaster controls the server process. See postmaster.Postmaster.
-type Postmaster interface {
-	execute.Postmaster
-	report.Postmaster
-	unblock.Postmaster
-}
-
-// Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
-type Client interface {
-	commits.Client
-	execute.Client
-	monitor.Client
-	report.Client
-	slots.Client
-	unblock.Client
-	SetRequestTimeout(timeout time.Duration)
-	SetPassword(password string)
-}
-
-// DataDirectory reads and changes the server's files. See datadir.Dir.
-type DataDirectory interface {
-	execute.DataDirectory
-	report.DataDirectory
-}
 
 // Options configures a Keeper.
 type Options struct {

@@ -1,10 +1,21 @@
 package keeper
 
 import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive"
+	"stolon/internal/keeper/checks/checkup"
+	"stolon/internal/keeper/checks/dataend"
+	"stolon/internal/keeper/checks/extensions"
+	"stolon/internal/keeper/checks/logins"
+	"stolon/internal/keeper/checks/preview"
+	"stolon/internal/keeper/checks/unlogged"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/commits"
 	"stolon/internal/keeper/disks"
@@ -17,137 +28,340 @@ import (
 	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/tablespace"
 	"stolon/internal/keeper/unblock"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
-// createComponents connects the keeper's components. None of them calls back before Run.
-func (k *Keeper) createComponents() (err error) {
-	o, stored := k.opts, k.stored.State()
-	var reconcileState snapshot.Latest[reconcile.State]
-	reconcileState.Set(reconcile.NewState(stored, o.Postmaster.Exited() != nil))
+// Postmaster controls the server process. See postmaster.Postmaster.
+type Postmaster interface {
+	execute.Postmaster
+	report.Postmaster
+	unblock.Postmaster
+}
 
-	k.reader = clusterview.New(clusterview.Options{
-		Transitions:      k.transitions,
-		Store:            o.Store,
-		KeeperUID:        k.uid,
-		ClusterUID:       stored.Keeper.ClusterUID,
-		BootUUID:         o.BootUUID,
-		Timeout:          o.StoreTimeout,
-		Updated:          k.onClusterSeen,
-		OperationChanged: k.onOperationChanged,
-	})
-	k.monitor = monitor.New(monitor.Options{
-		Transitions: k.transitions,
-		Cluster:     k.reader,
-		Stored:      k.stored.State,
-		Client:      o.Client,
-		DataReader:  o.DataReader,
-		SyncList:    func() conf.SyncList { return reconcileState.Get().SyncList },
-		Sampling:    o.Health.Loop("sample"),
-		Accepting:   o.Health.Loop("accept"),
-		Changed:     k.wakeExecutor,
-		Publish:     k.statusChanged,
-		OnSample:    k.onSample,
-		OnProbe:     func() { k.progress.Activity.UpdateHealth() },
-	}, stored.Promotion.Created)
-	k.snapshots = snapshot.Source{
-		Cluster:  k.reader.View,
-		Instance: k.monitor.Observation,
-		Stored:   k.stored.State,
-		State:    reconcileState.Get,
-		Shutdown: k.shutdown.Get,
-	}
+// Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
+type Client interface {
+	commits.Client
+	execute.Client
+	logins.Client
+	monitor.Client
+	preview.Client
+	slots.Client
+	unblock.Client
+	unlogged.Client
+	SetRequestTimeout(timeout time.Duration)
+	SetPassword(password string)
+}
 
-	k.progress = progress.New(progress.Options{
-		Transitions: k.transitions, Snapshots: k.snapshots, Health: o.Health, Changed: k.statusChanged,
-	})
-	if k.credentials, err = newCredentials(o, k.snapshots, k.transitions, k.wakeExecutor); err != nil {
+// DataDirectory reads and changes the server's files. See datadir.Dir.
+type DataDirectory interface {
+	checkup.DataDirectory
+	execute.DataDirectory
+}
+
+// wiring adds to a Keeper what only the connections between its parts need.
+type wiring struct {
+	*Keeper
+	memory       *execute.Memory
+	credentials  *credentials
+	archiver     *archive.Archiver
+	backendsHang func() bool
+	wakeExecutor mono.Signal
+
+	sources report.Sources
+	metrics []func(prometheus.Registerer) error
+}
+
+// build creates the keeper's parts. Each one refers only to earlier ones, and subscribes to their events. None of them
+// runs or calls back before Run. doc/internals/architecture.md says what each loop may change.
+func (k *Keeper) build() error {
+	w := &wiring{Keeper: k, wakeExecutor: mono.NewSignal()}
+	w.addSnapshots()
+	w.addProgress()
+	if err := w.addCredentials(); err != nil {
 		return err
 	}
-	k.masterWatch = masterwatch.New(masterwatch.Options{
-		Transitions:   k.transitions,
-		Cluster:       k.reader,
-		Monitor:       k.monitor,
-		Store:         o.Store,
-		SavedPosition: func() state.MasterPosition { return k.stored.State().MasterPosition },
-		SavePosition:  func(p state.MasterPosition) error { return k.stored.Update(state.MasterPositionSeen(p)) },
-		Prober:        o.Prober,
-		AsSuperuser:   k.credentials.AsSuperuser,
-		DialPeer:      o.DialPeer,
-		Wake:          k.wakeMasterWatch,
-		Changed:       k.statusChanged,
-	})
-	k.archiver = archive.New(archive.Options{
-		Transitions: k.transitions,
-		Backlog:     o.Backlog,
-		Data:        func() *cluster.ClusterData { return k.reader.View().Data },
-		KeeperUID:   func() string { return k.reader.View().KeeperUID },
-		Branch:      func() wal.Branch { return k.snapshots.Load().Branch() },
-		IsPrimary:   func() bool { return k.snapshots.Load().Instance.Primary },
-		Changed:     k.statusChanged,
-	})
-	k.archiver.CountBacklog(k.stored.State().Origin.ClusterUID)
-	k.disks = disks.New(k.transitions, k.reader, o.Disks, k.statusChanged)
-	k.commits = commits.New(commits.Options{
-		Transitions:   k.transitions,
-		Client:        o.Client,
-		Prober:        o.Prober,
-		Snapshots:     k.snapshots,
-		DegradedDisks: k.disks.Degraded,
-		WALSaturated:  k.disks.WALSaturated,
-		Changed:       k.statusChanged,
-	})
-	slotOptions := slots.Options{
-		Transitions: k.transitions,
-		Client:      o.Client,
-		Cluster:     k.reader,
-		Snapshots:   k.snapshots,
-		Stored:      k.stored,
-		Volumes:     k.disks.Volumes,
-		Changed:     k.statusChanged,
-	}
-	k.reclaimer = slots.NewReclaimer(slotOptions)
-	k.slots = slots.NewLister(slotOptions, k.reclaimer)
-	k.retainer = slots.NewRetainer(slotOptions, k.slots, k.reclaimer)
-	k.unblocker = unblock.New(unblock.Options{
-		Transitions: k.transitions,
-		Postmaster:  o.Postmaster,
-		Client:      o.Client,
-		Dial:        o.Dial,
-		Cluster:     k.reader,
-		Snapshots:   k.snapshots,
-	})
-	k.grantor = newGrantor(o, k.snapshots)
-	k.roleHook = &roleHook{hook: o.RoleHook, snapshots: k.snapshots, log: k.log}
-	k.reporter = k.newReporter()
 
-	published := mono.NewSignal()
-	k.publisher = clusterview.NewPublisher(clusterview.PublisherOptions{
-		Transitions:   k.transitions,
-		Cluster:       k.reader,
-		Store:         o.Store,
-		UID:           k.uid,
-		NewUID:        o.NewUID,
-		Liveness:      o.Health.Loop("publish"),
-		Info:          k.reporter.Info,
-		MayReplace:    k.mayReplace,
-		SuspectedAt:   func() mono.Time { return k.masterWatch.Status().SuspectedAt },
-		StatusChanged: k.statusChanged,
-		Published:     published,
-		UpToDate:      k.progress.RecordUpToDate,
-	})
-	k.executor = k.newExecutor(&reconcileState, published)
+	// These loops write at most to the store and to the keeper's own files.
+	w.addDisks()
+	w.addMasterWatch()
+	w.addGrantor()
+	w.addRoleHook()
+
+	// These change the instance or its files beside the steps, in the limited ways that their packages state.
+	w.addArchiver()
+	w.addCommits()
+	w.addSlots()
+	w.addUnblocker()
+	w.addTablespaces()
+
+	// These only read, and no step depends on them.
+	w.addCheckup()
+	w.addDataEnd()
+	w.addExtensions()
+	w.addLogins()
+	w.addPreviews()
+	w.addUnlogged()
+
+	w.addReporter()
+	// The steps. Only they start, stop, configure or promote the instance, or replace its data.
+	w.addExecutor(w.addPublisher())
+	w.reader.OnUpdate(w.onUpdate)
+
+	for _, register := range w.metrics {
+		if err := register(k.opts.Metrics); err != nil {
+			return fmt.Errorf("register keeper metrics: %w", err)
+		}
+	}
 	return nil
 }
 
-func (k *Keeper) newReporter() *report.Reporter {
-	o := k.opts
-	return report.New(report.Options{
+// run adds loops, if they are enabled.
+func (w *wiring) run(enabled bool, loops ...func(context.Context)) {
+	if enabled {
+		w.loops = append(w.loops, loops...)
+	}
+}
+
+// addSnapshots adds the owners of the parts of a snapshot.Snapshot.
+func (w *wiring) addSnapshots() {
+	o, stored := w.opts, w.stored.State()
+	w.memory = execute.NewMemory(reconcile.NewState(stored, o.Postmaster.Exited() != nil), w.stored, w.transitions)
+	w.reader = clusterview.New(clusterview.Options{
+		Transitions: w.transitions,
+		Store:       o.Store,
+		KeeperUID:   w.uid,
+		ClusterUID:  stored.Keeper.ClusterUID,
+		BootUUID:    o.BootUUID,
+		Timeout:     o.StoreTimeout,
+	})
+	w.monitor = monitor.New(monitor.Options{
+		Transitions: w.transitions,
+		Cluster:     w.reader,
+		Stored:      w.stored.State,
+		Client:      o.Client,
+		DataReader:  o.DataReader,
+		SyncList:    func() conf.SyncList { return w.memory.State().SyncList },
+		Sampling:    o.Health.Loop("sample"),
+		Accepting:   o.Health.Loop("accept"),
+		Changed:     w.wakeExecutor,
+		Publish:     w.statusChanged,
+	}, stored.Promotion.Created)
+	w.snapshots = snapshot.Source{
+		Cluster:  w.reader.View,
+		Instance: w.monitor.Observation,
+		Stored:   w.stored.State,
+		State:    w.memory.State,
+		Shutdown: w.shutdown.Get,
+	}
+	w.run(true, w.reader.Run, w.monitor.Run)
+}
+
+func (w *wiring) addProgress() {
+	w.progress = progress.New(progress.Options{
+		Transitions: w.transitions, Snapshots: w.snapshots, Health: w.opts.Health, Changed: w.statusChanged,
+	})
+	w.monitor.OnProbe(w.progress.Activity.UpdateHealth)
+	w.sources.Progress = w.progress
+	w.metrics = append(w.metrics, w.progress.Metrics.Register)
+}
+
+func (w *wiring) addCredentials() (err error) {
+	if w.credentials, err = newCredentials(w.opts, w.snapshots, w.transitions, w.wakeExecutor); err != nil {
+		return err
+	}
+	w.run(true, w.credentials.run)
+	return nil
+}
+
+func (w *wiring) addDisks() {
+	w.sources.Disks = disks.New(w.transitions, w.reader, w.opts.Disks, w.statusChanged)
+	w.metrics = append(w.metrics, w.sources.Disks.Register)
+	w.run(true, w.sources.Disks.Run)
+}
+
+func (w *wiring) addMasterWatch() {
+	wake := mono.NewSignal()
+	watcher := masterwatch.New(masterwatch.Options{
+		Transitions:   w.transitions,
+		Cluster:       w.reader,
+		Monitor:       w.monitor,
+		Store:         w.opts.Store,
+		SavedPosition: func() state.MasterPosition { return w.stored.State().MasterPosition },
+		SavePosition:  func(p state.MasterPosition) error { return w.stored.Update(state.MasterPositionSeen(p)) },
+		Prober:        w.opts.Prober,
+		AsSuperuser:   w.credentials.AsSuperuser,
+		DialPeer:      w.opts.DialPeer,
+		Wake:          wake,
+		Changed:       w.statusChanged,
+	})
+	w.monitor.OnSample(wake.Notify)
+	w.reader.OnUpdate(func(clusterview.Update) { wake.Notify() })
+	w.sources.MasterWatch = watcher
+	w.metrics = append(w.metrics, watcher.Register)
+	w.run(true, watcher.Run)
+}
+
+func (w *wiring) addGrantor() {
+	w.grantor = newGrantor(w.opts, w.snapshots)
+	w.sources.ServingProxies = w.grantor.servingProxies
+	w.sources.ServiceEnd = w.grantor.serviceEnd
+	w.run(true, w.grantor.run)
+}
+
+func (w *wiring) addRoleHook() {
+	w.roleHook = &roleHook{hook: w.opts.RoleHook, snapshots: w.snapshots, log: w.log}
+	w.run(w.opts.RoleHook != nil, w.roleHook.run)
+}
+
+func (w *wiring) addArchiver() {
+	w.archiver = archive.New(archive.Options{
+		Transitions: w.transitions,
+		Backlog:     w.opts.Backlog,
+		Data:        func() *cluster.ClusterData { return w.reader.View().Data },
+		KeeperUID:   func() string { return w.reader.View().KeeperUID },
+		Branch:      func() wal.Branch { return w.snapshots.Load().Branch() },
+		IsPrimary:   func() bool { return w.snapshots.Load().Instance.Primary },
+		Changed:     w.statusChanged,
+	})
+	w.archiver.CountBacklog(w.stored.State().Origin.ClusterUID)
+	w.sources.Archive = w.archiver.Status
+	w.metrics = append(w.metrics, w.archiver.Register)
+	w.run(w.opts.Backlog != nil, w.archiver.Run)
+}
+
+func (w *wiring) addCommits() {
+	watcher := commits.New(commits.Options{
+		Transitions:   w.transitions,
+		Client:        w.opts.Client,
+		Prober:        w.opts.Prober,
+		Snapshots:     w.snapshots,
+		DegradedDisks: w.sources.Disks.Degraded,
+		WALSaturated:  w.sources.Disks.WALSaturated,
+		Changed:       w.statusChanged,
+	})
+	w.monitor.OnSample(watcher.OnSample)
+	w.backendsHang = watcher.BackendsHang
+	w.sources.Commits = watcher.Latest
+	w.sources.CatalogLocked = watcher.CatalogLocked
+	w.run(true, watcher.Run)
+}
+
+func (w *wiring) addSlots() {
+	options := slots.Options{
+		Transitions: w.transitions,
+		Client:      w.opts.Client,
+		Cluster:     w.reader,
+		Snapshots:   w.snapshots,
+		Stored:      w.stored,
+		Volumes:     w.sources.Disks.Volumes,
+		Changed:     w.statusChanged,
+	}
+	reclaimer := slots.NewReclaimer(options)
+	w.slots = slots.NewLister(options, reclaimer)
+	retainer := slots.NewRetainer(options, w.slots, reclaimer)
+	w.sources.Slots = w.slots.Latest
+	w.sources.Retention = retainer.Latest
+	w.run(true, reclaimer.Run, retainer.Run)
+}
+
+func (w *wiring) addUnblocker() {
+	unblocker := unblock.New(unblock.Options{
+		Transitions: w.transitions,
+		Postmaster:  w.opts.Postmaster,
+		Client:      w.opts.Client,
+		Dial:        w.opts.Dial,
+		Cluster:     w.reader,
+		Snapshots:   w.snapshots,
+	})
+	w.monitor.OnSample(unblocker.OnSample)
+	w.run(true, unblocker.Run)
+}
+
+func (w *wiring) addTablespaces() {
+	watcher := tablespace.Watcher{Guard: w.opts.Tablespaces, View: w.reader.View, Transitions: w.transitions}
+	w.run(w.opts.Tablespaces != nil, watcher.Run)
+}
+
+func (w *wiring) addCheckup() {
+	collector := checkup.New(checkup.Options{
+		Transitions:        w.transitions,
+		Snapshots:          w.snapshots,
+		Setup:              w.opts.Setup,
+		ResyncWithoutAside: w.opts.ResyncWithoutAside,
+		Checkup:            w.opts.Checkup,
+		DataDirectory:      w.opts.DataDirectory,
+		AsideSize:          w.opts.AsideSize,
+		Volumes:            w.sources.Disks.Volumes,
+		Changed:            w.statusChanged,
+	})
+	w.sources.Checkup = collector.Latest
+	w.run(w.opts.Checkup != nil, collector.Run)
+}
+
+func (w *wiring) addDataEnd() {
+	reader := dataend.New(dataend.Options{
+		Transitions: w.transitions, Snapshots: w.snapshots, LastRecord: w.opts.LastRecord, Changed: w.statusChanged,
+	})
+	w.sources.DataEnd = reader.Latest
+	w.run(w.opts.LastRecord != nil, reader.Run)
+}
+
+func (w *wiring) addExtensions() {
+	checker := extensions.New(extensions.Options{
+		Transitions:       w.transitions,
+		Snapshots:         w.snapshots,
+		MissingExtensions: w.opts.MissingExtensions,
+		Changed:           w.statusChanged,
+	})
+	w.reader.OnOperation(checker.OnOperation)
+	w.sources.MissingExtensions = checker.Latest
+	w.run(w.opts.MissingExtensions != nil, checker.Run)
+}
+
+func (w *wiring) addLogins() {
+	options := logins.Options{
+		Transitions:       w.transitions,
+		Snapshots:         w.snapshots,
+		Client:            w.opts.Client,
+		ReplicationLogins: w.credentials.ReplicationLogins,
+		Changed:           w.statusChanged,
+	}
+	upstream, standbys := logins.NewUpstreamTester(options), logins.NewStandbyTester(options)
+	w.reader.OnUpdate(standbys.OnUpdate)
+	w.reader.OnOperation(standbys.OnOperation)
+	w.sources.UpstreamLogin = upstream.Latest
+	w.sources.Connections = standbys.Latest
+	w.run(true, upstream.Run, standbys.Run)
+}
+
+func (w *wiring) addPreviews() {
+	previewer := preview.New(preview.Options{
+		Transitions: w.transitions,
+		Snapshots:   w.snapshots,
+		Client:      w.opts.Client,
+		Monitor:     w.monitor,
+		Changed:     w.statusChanged,
+	})
+	w.reader.OnOperation(previewer.OnOperation)
+	w.sources.Previews = previewer.Latest
+	w.run(true, previewer.Run)
+}
+
+func (w *wiring) addUnlogged() {
+	w.run(true, unlogged.Recorder{Client: w.opts.Client, View: w.reader.View, History: w.progress.History}.Run)
+}
+
+func (w *wiring) addReporter() {
+	o := w.opts
+	w.reporter = report.New(report.Options{
+		Sources:   w.sources,
+		Snapshots: w.snapshots,
 		Identity: report.Identity{
-			DataDirID:               k.dataDirID,
+			DataDirID:               w.dataDirID,
 			Program:                 o.Program,
 			Peer:                    o.Peer,
 			Zone:                    o.Zone,
@@ -155,40 +369,40 @@ func (k *Keeper) newReporter() *report.Reporter {
 			CanBeMaster:             o.CanBeMaster,
 			CanBeSynchronousReplica: o.CanBeSynchronousReplica,
 		},
-		Setup:              o.Setup,
-		InPod:              o.InPod,
-		Snapshots:          k.snapshots,
-		Postmaster:         o.Postmaster,
-		Client:             o.Client,
-		DataDirectory:      o.DataDirectory,
-		MissingExtensions:  o.MissingExtensions,
-		Checkup:            o.Checkup,
-		AsideSize:          o.AsideSize,
-		LastRecord:         o.LastRecord,
-		ResyncWithoutAside: o.ResyncWithoutAside,
-		ReplicationLogins:  k.credentials.ReplicationLogins,
-		Progress:           k.progress,
-		Slots:              k.slots.Latest,
-		Retention:          k.retainer.Latest,
-		Monitor:            k.monitor,
-		Disks:              k.disks,
-		MasterWatch:        k.masterWatch,
-		Commits:            k.commits.Latest,
-		CatalogLocked:      k.commits.CatalogLocked,
-		Dependencies:       o.Dependencies,
-		ServingProxies:     k.grantor.servingProxies,
-		ServiceEnd:         k.grantor.serviceEnd,
-		Archive:            k.archiver.Status,
-		Changed:            k.statusChanged,
-		StoreTimeout:       o.StoreTimeout,
-		Clock:              o.Clock,
-		Log:                k.log,
+		Setup:        o.Setup,
+		InPod:        o.InPod,
+		Postmaster:   o.Postmaster,
+		Dependencies: o.Dependencies,
+		StoreTimeout: o.StoreTimeout,
+		Clock:        o.Clock,
 	})
+	w.metrics = append(w.metrics, w.reporter.Register)
 }
 
-func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published mono.Signal) *execute.Executor {
-	o := k.opts
-	return execute.New(execute.Options{
+// addPublisher returns the signal that is notified after each publication.
+func (w *wiring) addPublisher() (published mono.Signal) {
+	published = mono.NewSignal()
+	w.publisher = clusterview.NewPublisher(clusterview.PublisherOptions{
+		Transitions:   w.transitions,
+		Cluster:       w.reader,
+		Store:         w.opts.Store,
+		UID:           w.uid,
+		NewUID:        w.opts.NewUID,
+		Liveness:      w.opts.Health.Loop("publish"),
+		Info:          w.reporter.Info,
+		MayReplace:    w.mayReplace,
+		SuspectedAt:   func() mono.Time { return w.sources.MasterWatch.Status().SuspectedAt },
+		StatusChanged: w.statusChanged,
+		Published:     published,
+		UpToDate:      w.progress.RecordUpToDate,
+	})
+	w.run(true, w.publisher.Run)
+	return published
+}
+
+func (w *wiring) addExecutor(published mono.Signal) {
+	o := w.opts
+	w.executor = execute.New(execute.Options{
 		Setup:              o.Setup,
 		InPod:              o.InPod,
 		ResyncWithoutAside: o.ResyncWithoutAside,
@@ -196,61 +410,49 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 		Client:             o.Client,
 		DataDirectory:      o.DataDirectory,
 		Upgrader:           o.Upgrader,
-		Credentials:        k.credentials,
-		Grants:             k.grantor,
-		Archiver:           k.archiver,
-		Cluster:            k.reader,
-		Publisher:          k.publisher,
-		Monitor:            k.monitor,
-		Slots:              k.slots,
-		Stored:             k.stored,
-		State:              memory,
-		Snapshots:          k.snapshots,
-		Progress:           k.progress,
-		Wake:               k.wakeExecutor,
+		Credentials:        w.credentials,
+		Grants:             w.grantor,
+		Archiver:           w.archiver,
+		Cluster:            w.reader,
+		Publisher:          w.publisher,
+		Monitor:            w.monitor,
+		Slots:              w.slots,
+		Stored:             w.stored,
+		Memory:             w.memory,
+		Snapshots:          w.snapshots,
+		Progress:           w.progress,
+		Wake:               w.wakeExecutor,
 		Published:          published,
-		Changed:            k.statusChanged,
-		BackendsHang:       k.commits.BackendsHang,
+		Changed:            w.statusChanged,
+		BackendsHang:       w.backendsHang,
 		Liveness:           o.Health.Loop("converge"),
-		Transitions:        k.transitions,
+		Transitions:        w.transitions,
 	})
+	w.monitor.OnSample(w.executor.OnSample)
+	w.reader.OnOperation(w.wakeExecutor.Notify)
+	w.run(true, w.executor.RunSteps, w.executor.RunPositionWriter)
+	w.run(o.Upgrader != nil, w.executor.RunUpgradeTasks)
 }
 
-func (k *Keeper) onSample() {
-	k.wakeMasterWatch.Notify()
-	k.commits.OnSample()
-	k.unblocker.OnSample()
-	k.executor.OnSample()
-}
-
-func (k *Keeper) onOperationChanged() {
-	k.wakeExecutor.Notify()
-	k.reporter.OperationChanged()
-}
-
-// onClusterSeen is called after each read of the cluster data, a switchover or a pause.
-func (k *Keeper) onClusterSeen(changed, fenced bool) {
-	k.wakeMasterWatch.Notify()
-	view := k.reader.View()
+// onUpdate is called after each read of the cluster data, a switchover or a pause.
+func (w *wiring) onUpdate(update clusterview.Update) {
+	view := w.reader.View()
 	if view.Data != nil {
-		k.progress.Metrics.RecordClusterData()
-		k.opts.Client.SetRequestTimeout(view.Settings().RequestTimeout.Duration)
-		k.executor.OnClusterSeen()
+		w.progress.Metrics.RecordClusterData()
+		w.opts.Client.SetRequestTimeout(view.Settings().RequestTimeout.Duration)
+		w.executor.OnClusterSeen()
 	}
-	if view.ClusterUID != k.stored.State().Keeper.ClusterUID {
-		if err := k.stored.Update(state.ClusterSeen(view.ClusterUID)); err != nil {
-			k.log.Error("cannot save local state", zap.Error(err))
+	if view.ClusterUID != w.stored.State().Keeper.ClusterUID {
+		if err := w.stored.Update(state.ClusterSeen(view.ClusterUID)); err != nil {
+			w.log.Error("cannot save local state", zap.Error(err))
 		}
 	}
 
-	if view.Switchover != nil || view.Data.IsRestarting() {
-		k.reporter.ClusterChanged()
+	if update.Changed {
+		w.grantor.viewChanged.Notify()
+		w.wakeExecutor.Notify()
 	}
-	if changed {
-		k.grantor.viewChanged.Notify()
-		k.wakeExecutor.Notify()
-	}
-	if fenced {
-		k.monitor.RequestRefresh() // an election may be waiting for this instance's position
+	if update.PositionsNeeded {
+		w.monitor.RequestRefresh() // an election may be waiting for this instance's position
 	}
 }

@@ -22,12 +22,14 @@ type Options struct {
 	KeeperUID  string
 	BootUUID   string
 	ClusterUID string // of the keeper's previous run; "" if there was none
+}
 
-	// Updated is called after each update of the view, except for operations. changed reports that the view differs
-	// from the previous one, and positionsNeeded reports that the proxies were fenced or the switchover has changed.
-	Updated func(changed, positionsNeeded bool)
-	// OperationChanged is called when an operation for keepers has been submitted or withdrawn.
-	OperationChanged func()
+// An Update says what a read or a watch event has done to the view.
+type Update struct {
+	// Changed reports that the view differs from the previous one.
+	Changed bool
+	// PositionsNeeded reports that the proxies were fenced, or that the switchover has changed.
+	PositionsNeeded bool
 }
 
 // Reader reads the store for the whole keeper, and holds the View. It is safe for concurrent use.
@@ -35,6 +37,9 @@ type Reader struct {
 	opts  Options
 	log   *log.Transitions
 	store *store.Client
+
+	onUpdate    []func(Update)
+	onOperation []func()
 
 	// reading serializes the reads of the cluster data, so that an earlier read never overwrites the result of a later
 	// one.
@@ -52,6 +57,18 @@ func New(o Options) *Reader {
 		log:     o.Transitions,
 		reading: semaphore.NewWeighted(1),
 		view:    View{KeeperUID: o.KeeperUID, BootUUID: o.BootUUID, ClusterUID: o.ClusterUID},
+	}
+}
+
+// OnUpdate has f called after each update of the view, except for operations. It must precede all reads.
+func (r *Reader) OnUpdate(f func(Update)) { r.onUpdate = append(r.onUpdate, f) }
+
+// OnOperation has f called when an operation for keepers has been submitted or withdrawn. It must precede all reads.
+func (r *Reader) OnOperation(f func()) { r.onOperation = append(r.onOperation, f) }
+
+func (r *Reader) updated(u Update) {
+	for _, f := range r.onUpdate {
+		f(u)
 	}
 }
 
@@ -95,7 +112,7 @@ func (r *Reader) watchClusterData(ctx context.Context) {
 			r.mu.Lock()
 			r.view.Absent = true
 			r.mu.Unlock()
-			r.opts.Updated(true, false)
+			r.updated(Update{Changed: true})
 		}
 	}
 }
@@ -135,7 +152,7 @@ func (r *Reader) setClusterData(data store.Versioned[*cluster.ClusterData], line
 	fenced := r.view.setData(data, now)
 	r.mu.Unlock()
 
-	r.opts.Updated(changed, fenced)
+	r.updated(Update{Changed: changed, PositionsNeeded: fenced})
 }
 
 func (r *Reader) watchSwitchover(ctx context.Context) {
@@ -143,7 +160,7 @@ func (r *Reader) watchSwitchover(ctx context.Context) {
 		r.mu.Lock()
 		r.view.Switchover = event.Value
 		r.mu.Unlock()
-		r.opts.Updated(true, true)
+		r.updated(Update{Changed: true, PositionsNeeded: true})
 	}
 }
 

@@ -46,7 +46,9 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 		was, is := before.Requests.Operations[kind], next.Operations[kind]
 		changed := was.ID != is.ID || was.Target != is.Target
 		if changed && !kind.IsForLeader() {
-			r.opts.OperationChanged()
+			for _, f := range r.onOperation {
+				f()
+			}
 		}
 	}
 
@@ -58,7 +60,7 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 	default:
 		r.log.Logger.Info("the cluster is paused, PostgreSQL is left alone", zap.String("by", next.Pause.By))
 	}
-	r.opts.Updated(true, false)
+	r.updated(Update{Changed: true})
 }
 
 // IsPaused reads whether the cluster is paused, in which case PostgreSQL must outlive this keeper: the keeper's next

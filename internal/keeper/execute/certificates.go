@@ -15,7 +15,7 @@ type certificateReloader struct {
 	process interface {
 		ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error)
 	}
-	memory      *memory
+	memory      *Memory
 	transitions *log.Transitions
 }
 

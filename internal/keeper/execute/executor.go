@@ -30,7 +30,6 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/progress"
-	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/statefile"
@@ -95,8 +94,7 @@ type Options struct {
 	Monitor   *monitor.Monitor
 	Slots     *slots.Lister
 	Stored    *statefile.Store
-	// State has the initial state. Only the Executor may set it afterwards.
-	State     *snapshot.Latest[reconcile.State]
+	Memory    *Memory
 	Snapshots snapshot.Source
 	Progress  *progress.Progress
 

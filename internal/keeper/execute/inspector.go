@@ -41,7 +41,7 @@ type inspector struct {
 	reader  *clusterview.Reader
 	monitor *monitor.Monitor
 	stored  *statefile.Store
-	memory  *memory
+	memory  *Memory
 	inputs  inputSource
 
 	activity      *progress.Activity

@@ -61,7 +61,7 @@ type instance struct {
 	publisher *clusterview.Publisher
 	monitor   *monitor.Monitor
 	stored    *statefile.Store
-	memory    *memory
+	memory    *Memory
 	inputs    inputSource
 	canceler  *canceler
 

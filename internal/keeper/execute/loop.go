@@ -46,7 +46,7 @@ type loop struct {
 
 	reader  *clusterview.Reader
 	monitor *monitor.Monitor
-	memory  *memory
+	memory  *Memory
 	inputs  inputSource
 
 	wake        mono.Signal

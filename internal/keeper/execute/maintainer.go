@@ -29,7 +29,7 @@ type maintainer struct {
 		removeOnceStreaming(ctx context.Context, in reconcile.Input) error
 	}
 
-	memory      *memory
+	memory      *Memory
 	transitions *log.Transitions
 }
 

@@ -63,7 +63,7 @@ type promoter struct {
 	reader  *clusterview.Reader
 	monitor *monitor.Monitor
 	stored  *statefile.Store
-	memory  *memory
+	memory  *Memory
 	history *progress.History
 	log     *zap.Logger
 	clock   mono.Clock

@@ -42,7 +42,6 @@ func TestReplacedMasterDoesNotRegisterTimeline(t *testing.T) {
 	}
 	reader := clusterview.New(clusterview.Options{
 		Transitions: log.NewTransitions(zap.NewNop(), mono.Now), Store: client, KeeperUID: "keeper1",
-		Updated: func(bool, bool) {},
 	})
 	if err := reader.ReadClusterData(ctx); err != nil || reader.View().DB() == nil {
 		t.Fatalf("read the cluster data: error %v, db %v", err, reader.View().DB())

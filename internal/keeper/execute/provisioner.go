@@ -49,7 +49,7 @@ type provisioner struct {
 	monitor  *monitor.Monitor
 	stored   *statefile.Store
 	origin   originWriter
-	memory   *memory
+	memory   *Memory
 	activity *progress.Activity
 	log      *zap.Logger
 }

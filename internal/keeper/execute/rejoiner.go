@@ -54,7 +54,7 @@ type rejoiner struct {
 	monitor *monitor.Monitor
 	stored  *statefile.Store
 	origin  originWriter
-	memory  *memory
+	memory  *Memory
 
 	activity *progress.Activity
 	history  *progress.History

@@ -49,7 +49,7 @@ type reloader struct {
 	reader   *clusterview.Reader
 	monitor  *monitor.Monitor
 	stored   *statefile.Store
-	memory   *memory
+	memory   *Memory
 	inputs   inputSource
 	canceler *canceler
 
@@ -210,7 +210,7 @@ func (r *reloader) rejectsParameters(ctx context.Context, in reconcile.Input, st
 // checkReloadedHBA asks the instance whether it accepts the user's pgHBA after a reload. It returns false
 // only if the instance rejects the file. If the query fails, it returns true, and the lines remain unvalidated.
 func (r *reloader) checkReloadedHBA(ctx context.Context, run reconcile.Run) (accepted bool) {
-	if !reconcile.HasUnvalidatedHBA(r.memory.get(), run) {
+	if !reconcile.HasUnvalidatedHBA(r.memory.State(), run) {
 		return true
 	}
 	line, reason, err := r.sql.HBAFileError(ctx)

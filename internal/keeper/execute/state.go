@@ -18,20 +18,28 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// memory holds the reconcile.State, which lasts as long as the process. Only the goroutine of the steps changes it.
-type memory struct {
-	state       *snapshot.Latest[reconcile.State]
+// Memory holds the reconcile.State, which lasts as long as the process. Only the goroutine of the steps changes it.
+type Memory struct {
+	state       snapshot.Latest[reconcile.State]
 	stored      *statefile.Store
 	transitions *log.Transitions
 }
 
-func (m *memory) get() reconcile.State { return m.state.Get() }
+// NewMemory returns the Memory for an Executor.
+func NewMemory(initial reconcile.State, stored *statefile.Store, transitions *log.Transitions) *Memory {
+	m := &Memory{stored: stored, transitions: transitions}
+	m.state.Set(initial)
+	return m
+}
+
+// State returns the current state. It is safe for concurrent use.
+func (m *Memory) State() reconcile.State { return m.state.Get() }
 
 // cannotRecover is the walShortage of an instance that has no source of WAL.
-func (m *memory) cannotRecover(o postgresql.Observation) bool { return m.get().CannotRecover(o) }
+func (m *Memory) cannotRecover(o postgresql.Observation) bool { return m.State().CannotRecover(o) }
 
 // apply changes the state, makes the new one visible to the other goroutines, and returns it.
-func (m *memory) apply(result reconcile.Result) reconcile.State {
+func (m *Memory) apply(result reconcile.Result) reconcile.State {
 	before := m.state.Get()
 	after := reconcile.Apply(before, result)
 	m.state.Set(after)
@@ -44,15 +52,15 @@ func (m *memory) apply(result reconcile.Result) reconcile.State {
 }
 
 // trySave updates the state file for a change that no step has to wait for. It logs a failure under the topic.
-func (m *memory) trySave(topic string, change state.Change) {
+func (m *Memory) trySave(topic string, change state.Change) {
 	if err := m.stored.Update(change); err != nil {
 		m.transitions.LogTransition(topic, err.Error(), zap.WarnLevel, "cannot save local state", zap.Error(err))
 	}
 }
 
 // closeOutage adds an outage to the history if it is over. The instance must accept connections.
-func closeOutage(m *memory, history *progress.History, primary bool) {
-	if s := m.get(); s.OutageIsOver() {
+func closeOutage(m *Memory, history *progress.History, primary bool) {
+	if s := m.State(); s.OutageIsOver() {
 		m.apply(reconcile.OutageClosed)
 		history.Add(s.Outage.Code, s.Outage.Summary(time.Now(), primary))
 	}

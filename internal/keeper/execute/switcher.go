@@ -59,7 +59,7 @@ type switcher struct {
 	monitor   *monitor.Monitor
 	snapshots snapshot.Source
 	slots     *slots.Lister
-	memory    *memory
+	memory    *Memory
 	log       *zap.Logger
 	clock     mono.Clock
 }
@@ -112,7 +112,7 @@ func (s *switcher) stopForSwitchover(ctx context.Context, step reconcile.StopFor
 	sw, cd := step.Switchover, s.reader.View().Data
 	purpose := string(sw.Purpose)
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true}
-	if prepared := s.memory.get().SwitchoverProgress; prepared.Attempt == sw.Attempt {
+	if prepared := s.memory.State().SwitchoverProgress; prepared.Attempt == sw.Attempt {
 		progress.Inventory = prepared.Inventory
 	}
 

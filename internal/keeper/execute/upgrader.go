@@ -51,7 +51,7 @@ type upgrader struct {
 
 	monitor *monitor.Monitor
 	stored  *statefile.Store
-	memory  *memory
+	memory  *Memory
 	results *progress.Progress
 	log     *zap.Logger
 	clock   mono.Clock

@@ -48,7 +48,7 @@ type walFetcher struct {
 
 	monitor   *monitor.Monitor
 	snapshots snapshot.Source
-	memory    *memory
+	memory    *Memory
 	canceler  *canceler
 	log       *zap.Logger
 	clock     mono.Clock

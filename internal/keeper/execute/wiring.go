@@ -36,7 +36,6 @@ type wiring struct {
 	clock mono.Clock
 
 	canceler  *canceler
-	memory    *memory
 	inputs    inputSource
 	origin    originWriter
 	timelines *timelineRegistry
@@ -49,7 +48,6 @@ type wiring struct {
 }
 
 func (w *wiring) createHelpers() {
-	w.memory = &memory{state: w.State, stored: w.Stored, transitions: w.Transitions}
 	w.inputs = inputSource{
 		snapshots: w.Snapshots, clock: w.clock, setup: w.Setup, inPod: w.InPod, credentials: w.Credentials,
 	}
@@ -61,7 +59,7 @@ func (w *wiring) createInstanceUnits() {
 	w.instance = &instance{
 		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, archiver: w.Archiver,
 		reader: w.Cluster, publisher: w.Publisher, monitor: w.Monitor, stored: w.Stored,
-		memory: w.memory, inputs: w.inputs, canceler: w.canceler,
+		memory: w.Memory, inputs: w.inputs, canceler: w.canceler,
 		statusChanged: w.Changed, transitions: w.Transitions, log: w.log, clock: w.clock,
 		lostWAL: newLostWALDetector(lostWALOptions{
 			Transitions: w.Transitions, Cluster: w.Cluster, Saved: w.Stored,
@@ -71,11 +69,11 @@ func (w *wiring) createInstanceUnits() {
 		backendsHang: w.BackendsHang,
 	}
 	w.reloader = &reloader{
-		certificates: certificateReloader{process: w.Postmaster, memory: w.memory, transitions: w.Transitions},
+		certificates: certificateReloader{process: w.Postmaster, memory: w.Memory, transitions: w.Transitions},
 
 		process: w.Postmaster, sql: w.Client,
 		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored,
-		memory: w.memory, inputs: w.inputs, canceler: w.canceler,
+		memory: w.Memory, inputs: w.inputs, canceler: w.canceler,
 		metrics: w.Progress.Metrics, compatLog: w.Progress.CompatLog, transitions: w.Transitions, log: w.log,
 	}
 	w.slots = &slotManager{
@@ -84,7 +82,7 @@ func (w *wiring) createInstanceUnits() {
 	}
 	w.walFetcher = &walFetcher{
 		process: w.Postmaster, dataDir: w.DataDirectory,
-		monitor: w.Monitor, snapshots: w.Snapshots, memory: w.memory, canceler: w.canceler, log: w.log, clock: w.clock,
+		monitor: w.Monitor, snapshots: w.Snapshots, memory: w.Memory, canceler: w.canceler, log: w.log, clock: w.clock,
 	}
 	w.oldData = &oldData{
 		dataDir: w.DataDirectory, parent: w.Setup.DataDir,
@@ -96,7 +94,7 @@ func (w *wiring) newPromoter() *promoter {
 	return &promoter{
 		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, credentials: w.Credentials,
 		instance: w.instance, reloader: w.reloader, slots: w.slots, walFetcher: w.walFetcher, timelines: w.timelines,
-		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, memory: w.memory,
+		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, memory: w.Memory,
 		history: w.Progress.History, log: w.log, clock: w.clock,
 	}
 }
@@ -104,7 +102,7 @@ func (w *wiring) newPromoter() *promoter {
 func (w *wiring) newSwitcher() *switcher {
 	return &switcher{
 		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, instance: w.instance,
-		reader: w.Cluster, publisher: w.Publisher, monitor: w.Monitor, snapshots: w.Snapshots, memory: w.memory,
+		reader: w.Cluster, publisher: w.Publisher, monitor: w.Monitor, snapshots: w.Snapshots, memory: w.Memory,
 		slots: w.Slots, log: w.log, clock: w.clock,
 	}
 }
@@ -113,7 +111,7 @@ func (w *wiring) newProvisioner() *provisioner {
 	return &provisioner{
 		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, credentials: w.Credentials,
 		instance: w.instance, oldData: w.oldData,
-		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, origin: w.origin, memory: w.memory,
+		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, origin: w.origin, memory: w.Memory,
 		activity: w.Progress.Activity, log: w.log,
 	}
 }
@@ -122,7 +120,7 @@ func (w *wiring) newRejoiner() *rejoiner {
 	return &rejoiner{
 		sql: w.Client, dataDir: w.DataDirectory, credentials: w.Credentials, archiver: w.Archiver, grants: w.Grants,
 		instance: w.instance, oldData: w.oldData, timelines: w.timelines, withoutAside: w.ResyncWithoutAside,
-		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, origin: w.origin, memory: w.memory,
+		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, origin: w.origin, memory: w.Memory,
 		activity: w.Progress.Activity, history: w.Progress.History, metrics: w.Progress.Metrics,
 		log: w.log, clock: w.clock,
 	}
@@ -131,7 +129,7 @@ func (w *wiring) newRejoiner() *rejoiner {
 func (w *wiring) newUpgrader() *upgrader {
 	return &upgrader{
 		programs: w.Upgrader, credentials: w.Credentials, instance: w.instance, oldData: w.oldData,
-		monitor: w.Monitor, stored: w.Stored, memory: w.memory,
+		monitor: w.Monitor, stored: w.Stored, memory: w.Memory,
 		results: w.Progress, log: w.log, clock: w.clock,
 	}
 }
@@ -141,7 +139,7 @@ func (w *wiring) newMaintainer() *maintainer {
 		leftovers: leftoverSkipper{dataDir: w.DataDirectory, sql: w.Client, stored: w.Stored, log: w.log},
 
 		certificates: w.reloader.certificates, sql: w.Client, credentials: w.Credentials, oldData: w.oldData,
-		memory: w.memory, transitions: w.Transitions,
+		memory: w.Memory, transitions: w.Transitions,
 	}
 }
 
@@ -149,14 +147,14 @@ func (w *wiring) newLoop(units *dispatcher) *loop {
 	return &loop{
 		inspector: &inspector{
 			process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, slots: w.slots, timelines: w.timelines,
-			reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, memory: w.memory, inputs: w.inputs,
+			reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, memory: w.Memory, inputs: w.inputs,
 			activity: w.Progress.Activity, history: w.Progress.History, statusChanged: w.Changed,
 			transitions: w.Transitions, log: w.log, clock: w.clock,
 		},
 		units:    units,
 		reporter: stepReporter{progress: w.Progress, snapshots: w.Snapshots, changed: w.Changed, transitions: w.Transitions},
 		exited:   w.Postmaster.Exited, grants: w.Grants, canceler: w.canceler,
-		reader: w.Cluster, monitor: w.Monitor, memory: w.memory, inputs: w.inputs,
+		reader: w.Cluster, monitor: w.Monitor, memory: w.Memory, inputs: w.inputs,
 		wake: w.Wake, liveness: w.Liveness, transitions: w.Transitions, clock: w.clock,
 		backoff: mono.Backoff{Min: minStepBackoff, Max: maxStepBackoff},
 	}

@@ -80,10 +80,6 @@ type Options struct {
 	Changed mono.Signal
 	// Publish is notified when there is a new observation to publish.
 	Publish mono.Signal
-	// OnSample is called after each Refresh.
-	OnSample func()
-	// OnProbe is called after each probe whose result is conclusive.
-	OnProbe func()
 }
 
 // Monitor samples the instance periodically and on demand, and keeps the latest Observation. It is
@@ -92,6 +88,8 @@ type Monitor struct {
 	opts  Options
 	log   *zap.Logger
 	clock mono.Clock
+
+	onSample, onProbe []func()
 
 	refreshRequested mono.Signal
 	refreshing       *semaphore.Weighted // held during Refresh
@@ -125,6 +123,12 @@ func New(opts Options, expectedTimeline uint64) *Monitor {
 		expectedTimeline: expectedTimeline,
 	}
 }
+
+// OnSample has f called after each Refresh. It must precede the first.
+func (m *Monitor) OnSample(f func()) { m.onSample = append(m.onSample, f) }
+
+// OnProbe has f called after each probe whose result is conclusive. It must precede Run.
+func (m *Monitor) OnProbe(f func()) { m.onProbe = append(m.onProbe, f) }
 
 // Run samples and probes the instance until ctx ends.
 func (m *Monitor) Run(ctx context.Context) {
@@ -162,7 +166,9 @@ func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 		return postgresql.Observation{}, err
 	}
 	m.record(&o, list)
-	m.opts.OnSample()
+	for _, f := range m.onSample {
+		f()
+	}
 
 	if differ(o, previous) {
 		m.opts.Changed.Notify()

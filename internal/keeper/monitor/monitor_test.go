@@ -72,7 +72,6 @@ func TestCancelledRefreshKeepsTheLatestObservation(t *testing.T) {
 		SyncList:    func() conf.SyncList { return conf.SyncList{} },
 		Client:      instance,
 		DataReader:  instance,
-		OnSample:    func() {},
 	}, 0)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -236,7 +236,9 @@ func (m *Monitor) recordProbe(server postgresql.Incarnation, login cluster.Login
 	m.opts.Transitions.LogTransition("accept", string(login.Failure), level, message, fields...)
 
 	// OnProbe is called even if the result is unchanged for this server, because an earlier server may have failed.
-	m.opts.OnProbe()
+	for _, f := range m.onProbe {
+		f()
+	}
 	if changed {
 		m.opts.Publish.Notify()
 		m.opts.Changed.Notify()

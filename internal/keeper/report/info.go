@@ -46,7 +46,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		ServiceEnd:            r.opts.ServiceEnd(),
 		Foreign:               r.foreignData(s, in),
 		ImportedData:          s.Stored.Origin.Imported && s.Instance.Initialized,
-		DataEnd:               r.dataEnd(s, in.Now),
+		DataEnd:               r.opts.DataEnd(s, in.Now),
 
 		Stopping:     s.Shutdown.Stopping,
 		ShutDownAt:   s.Shutdown.Checkpoint,
@@ -72,8 +72,8 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		DegradedDisks: r.opts.Disks.Degraded(s.ServesWrites()),
 		Archive:       r.opts.Archive(),
 
-		Connections:       r.connections.latest(),
-		MissingExtensions: r.missingExtensions.Get(),
+		Connections:       r.opts.Connections(),
+		MissingExtensions: r.opts.MissingExtensions(),
 
 		KeepsOldVersion: s.Instance.KeepsOldVersion,
 	}
@@ -127,8 +127,23 @@ func hostFault(info cluster.KeeperInfo) cluster.HostFault {
 func (r *Reporter) results(s snapshot.Snapshot) cluster.Results {
 	results := cluster.Results{}
 	maps.Copy(results, s.State.Results)
-	maps.Copy(results, r.previews.Get())
+	maps.Copy(results, r.opts.Previews())
 	return results.For(s.Cluster.Requests.Operations)
+}
+
+// currentCheckup returns the latest checkup with the current volumes and slots, or nil before the first.
+func (r *Reporter) currentCheckup(s snapshot.Snapshot) *cluster.Checkup {
+	latest := r.opts.Checkup()
+	if latest == nil {
+		return nil
+	}
+
+	checkup := *latest
+	checkup.Volumes = r.opts.Disks.Volumes()
+	if s.Instance.Queried {
+		checkup.RetainingSlots = r.opts.Slots().Retaining(cluster.WALVolume(checkup.Volumes))
+	}
+	return &checkup
 }
 
 // binaryVersion returns the version of PostgreSQL's programs, or the zero value if it is unknown.
@@ -209,7 +224,7 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		if st.Upstream != (cluster.Upstream{}) {
 			st.Upstream.Silence += in.Now.Sub(observed.At)
 		}
-		st.Stages = withReceiveError(observed.Stages, r.upstreamLogin.Get().external)
+		st.Stages = withReceiveError(observed.Stages, r.opts.UpstreamLogin().External)
 	}
 	if instance.Runs {
 		st.Stages = evidence.Override(st.Stages, in.Now)
@@ -289,4 +304,15 @@ func relevantHistory(history []cluster.TimelineHistory, data *cluster.ClusterDat
 		}
 	}
 	return history[max(0, first):]
+}
+
+// withReceiveError returns a copy of the stages in which the receive stage, if any, has that Error.
+func withReceiveError(stages cluster.Stages, text string) cluster.Stages {
+	stages = slices.Clone(stages)
+	for i := range stages {
+		if stages[i].Kind == cluster.StageReceive {
+			stages[i].Error = text
+		}
+	}
+	return stages
 }

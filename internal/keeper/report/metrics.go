@@ -34,7 +34,7 @@ func (c snapshotCollector) Collect(out chan<- prometheus.Metric) {
 	metrics.stages(s)
 	if s.Instance.Primary && s.Cluster.Data != nil { // on a standby a value of 0 could trigger alerts
 		metrics.primary(s)
-		metrics.freezing(c.reporter.lastCheckup.Get())
+		metrics.freezing(c.reporter.opts.Checkup())
 	}
 
 	transfer := cmp.Or(c.reporter.opts.Progress.Activity.Latest().Transfer, &cluster.BaseBackupProgress{})

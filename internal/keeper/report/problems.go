@@ -49,7 +49,7 @@ func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 		add(event.NoLogin, "PostgreSQL refuses new connections of the keeper as superuser: "+login.Error+
 			". After its next start the keeper can't control PostgreSQL")
 	}
-	if rejection := r.upstreamLogin.Get().member; rejection != "" {
+	if rejection := r.opts.UpstreamLogin().Member; rejection != "" {
 		add(event.NoReplication, "the master refuses new connections of the replication role, "+
 			"so a standby that has to connect again receives no WAL: "+rejection)
 	}

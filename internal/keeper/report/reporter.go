@@ -1,11 +1,9 @@
-// Package report builds a keeper's report on its instance (cluster.PostgresState) from the monitor's observation, and
-// the heartbeat that carries the report (cluster.KeeperInfo). The same facts feed the metrics, the health endpoints and
-// the log lines of 0.17.
+// Package report encodes what the other parts of a keeper have found: as the heartbeat (cluster.KeeperInfo) with its
+// report on the instance (cluster.PostgresState), as metrics, and as the answers of the health endpoints.
 //
-// It changes neither the instance nor any file. Its interfaces have only methods that read, which internal/archtest
-// checks, and it can't import package execute, because that imports this package to report its progress.
+// It has no goroutine and no state, and runs no SQL. Package assess concludes what state the instance is in.
 //
-// Start with Reporter, and then read info.go.
+// Start with Sources, and then read info.go.
 package report
 
 import (
@@ -13,10 +11,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
+	"stolon/internal/keeper/checks/logins"
 	"stolon/internal/keeper/commits"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/masterwatch"
@@ -24,33 +22,12 @@ import (
 	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/wal"
 )
 
 // Postmaster is the part of postmaster.Postmaster that a Reporter uses.
 type Postmaster interface {
 	Version(ctx context.Context) (major, minor int, err error)
-}
-
-// Client is the part of client.Client that a Reporter uses. It is called concurrently.
-type Client interface {
-	Inventory(ctx context.Context, maxNames int) cluster.Inventory
-	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
-	CheckUpstreamLogin(ctx context.Context, conninfo string) error
-	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
-}
-
-// DataDirectory is the part of datadir.Dir that a Reporter uses.
-type DataDirectory interface {
-	Asides(ctx context.Context) ([]postgresql.Aside, error)
-}
-
-// Monitor is the part of monitor.Monitor that a Reporter uses.
-type Monitor interface {
-	Observation() postgresql.Observation
-	Await(ctx context.Context, done func(postgresql.Observation) bool) error
 }
 
 // Identity has those fields of cluster.KeeperInfo that are fixed when the keeper starts, apart from its UIDs.
@@ -64,68 +41,49 @@ type Identity struct {
 	CanBeSynchronousReplica bool
 }
 
-// Options configures a Reporter. keeper.Options describes the fields that it has too.
-type Options struct {
-	Identity Identity
-	Setup    conf.Setup
-	InPod    bool
+// Sources return the latest results of the keeper's loops. None of them waits for I/O. Unless its type says otherwise,
+// each returns the field of cluster.KeeperInfo with its name.
+type Sources struct {
+	Progress    *progress.Progress
+	MasterWatch *masterwatch.Watcher
+	Disks       *disks.Monitor
 
-	ResyncWithoutAside bool
-
-	Snapshots     snapshot.Source
-	Postmaster    Postmaster
-	Client        Client
-	DataDirectory DataDirectory
-	Checkup       func(ctx context.Context, size bool) (cluster.Checkup, error)
-	AsideSize     func(ctx context.Context, name string) (uint64, error)
-	// MissingExtensions is needed only by RunExtensionChecks.
-	MissingExtensions func(ctx context.Context) ([]string, error)
-	// LastRecord is needed only by RunDataEndReader.
-	LastRecord func(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
-	// ReplicationLogins returns a source once for each password that the replication role may have.
-	ReplicationLogins func(postgresql.Source) []postgresql.Source
-
-	Progress      *progress.Progress
-	Slots         func() slots.Listing
-	Retention     func() cluster.Retention
-	Monitor       Monitor
-	Disks         *disks.Monitor
-	MasterWatch   *masterwatch.Watcher
-	Commits       func() commits.Evidence
-	CatalogLocked func() bool
-	Dependencies  *health.DependencyWatcher
-	// ServingProxies, ServiceEnd and Archive return the fields of cluster.KeeperInfo with these names.
+	Commits        func() commits.Evidence
+	CatalogLocked  func() bool
+	Slots          func() slots.Listing
+	Retention      func() cluster.Retention
+	Archive        func() cluster.ArchiveStatus
 	ServingProxies func() []string
 	ServiceEnd     func() cluster.ServiceEnd
-	Archive        func() cluster.ArchiveStatus
 
-	// Changed is notified when the result of Info has changed, and should be published.
-	Changed      mono.Signal
+	Checkup           func() *cluster.Checkup
+	MissingExtensions func() cluster.MissingExtensions
+	DataEnd           func(snapshot.Snapshot, mono.Time) *cluster.DataEnd
+	UpstreamLogin     func() logins.UpstreamErrors
+	Connections       func() cluster.ConnectionTests
+	Previews          func() cluster.Results
+}
+
+// Options configures a Reporter. keeper.Options describes the fields that it has too.
+type Options struct {
+	Sources
+	Snapshots snapshot.Source
+
+	Identity     Identity
+	Setup        conf.Setup
+	InPod        bool
+	Postmaster   Postmaster
+	Dependencies *health.DependencyWatcher
 	StoreTimeout time.Duration
 	Clock        mono.Clock
-	Log          *zap.Logger
 }
 
-// Reporter combines the latest snapshot, the Progress and the results of its own queries. It is safe for concurrent
-// use.
-type Reporter struct {
-	opts Options
-
-	connections       *standbyLoginTester
-	wakeExtensions    mono.Signal
-	missingExtensions snapshot.Latest[cluster.MissingExtensions]
-
-	wakePreview   mono.Signal
-	previews      snapshot.Latest[cluster.Results]
-	readEnd       snapshot.Latest[readEnd]
-	lastCheckup   snapshot.Latest[*cluster.Checkup]
-	upstreamLogin snapshot.Latest[upstreamErrors]
-}
+// Reporter combines the latest snapshot with the Sources. It is safe for concurrent use.
+type Reporter struct{ opts Options }
 
 // New returns a Reporter. It does no I/O.
 func New(o Options) *Reporter {
-	r := &Reporter{opts: o, wakePreview: mono.NewSignal(), wakeExtensions: mono.NewSignal()}
-	r.connections = newStandbyLoginTester(&r.opts)
+	r := &Reporter{opts: o}
 	o.Dependencies.AddFiles(r.certificateFiles)
 	return r
 }
@@ -136,17 +94,4 @@ func (r *Reporter) Register(registerer prometheus.Registerer) error {
 		return nil
 	}
 	return registerer.Register(snapshotCollector{r})
-}
-
-// RunUpstreamProbe tests a standby's login at its upstream until ctx ends.
-func (r *Reporter) RunUpstreamProbe(ctx context.Context) {
-	probe := upstreamProbe{
-		client:    r.opts.Client,
-		logins:    r.opts.ReplicationLogins,
-		clock:     r.opts.Clock,
-		snapshots: r.opts.Snapshots,
-		result:    &r.upstreamLogin,
-		changed:   r.opts.Changed,
-	}
-	probe.run(ctx)
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 )
 
 const (
@@ -247,4 +248,13 @@ func targetRecovery(target *cluster.RecoveryTargetSettings) *Recovery {
 		}
 	}
 	return recovery
+}
+
+// LoginSource returns where db tests its logins at the followed DB.
+func LoginSource(db, followed *cluster.DB) postgresql.Source {
+	return postgresql.Source{
+		Host:            followed.Status.ListenAddress,
+		Port:            followed.Status.Port,
+		ApplicationName: LoginApplicationName(db.UID),
+	}
 }

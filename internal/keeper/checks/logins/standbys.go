@@ -1,4 +1,4 @@
-package report
+package logins
 
 import (
 	"cmp"
@@ -6,13 +6,14 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 // The SQLSTATEs with which a server ends a login before it has checked the credentials.
@@ -22,10 +23,10 @@ const (
 	invalidAuthorization = "28000" // among others, for a missing line in pg_hba.conf
 )
 
-// standbyLoginTester logs in at each standby as this keeper's WAL receiver would after that standby's promotion
+// StandbyTester logs in at each standby as this keeper's WAL receiver would after that standby's promotion
 // (protocol.md W7). It is safe for concurrent use.
-type standbyLoginTester struct {
-	opts *Options
+type StandbyTester struct {
+	opts Options
 	wake mono.Signal
 
 	mu    sync.Mutex
@@ -34,19 +35,24 @@ type standbyLoginTester struct {
 	failing map[string]bool
 }
 
-func newStandbyLoginTester(o *Options) *standbyLoginTester {
-	return &standbyLoginTester{
-		opts: o, wake: mono.NewSignal(), tests: cluster.ConnectionTests{}, failing: map[string]bool{},
+// NewStandbyTester returns a StandbyTester that is not running yet.
+func NewStandbyTester(o Options) *StandbyTester {
+	return &StandbyTester{opts: o, wake: mono.NewSignal(), tests: cluster.ConnectionTests{}, failing: map[string]bool{}}
+}
+
+// OnOperation must be called when an operation has been submitted.
+func (t *StandbyTester) OnOperation() { t.wake.Notify() }
+
+// OnUpdate must be called after each update of the view.
+func (t *StandbyTester) OnUpdate(clusterview.Update) {
+	if view := t.opts.Snapshots.Cluster(); view.Switchover != nil || view.Data.IsRestarting() {
+		t.wake.Notify()
 	}
 }
 
-// ClusterChanged wakes RunConnectionTests.
-func (r *Reporter) ClusterChanged() { r.connections.wake.Notify() }
-
-// RunConnectionTests tests the logins at the standbys until ctx ends: at once for each cluster.ConnectionRequest, every
-// LoginInterval, and more often while one fails.
-func (r *Reporter) RunConnectionTests(ctx context.Context) {
-	t := r.connections
+// Run tests the logins until ctx ends: at once for each cluster.ConnectionRequest, every LoginInterval, and more often
+// while one fails.
+func (t *StandbyTester) Run(ctx context.Context) {
 	var answered string
 	var startedAt mono.Time
 	var round sync.WaitGroup
@@ -55,7 +61,7 @@ func (r *Reporter) RunConnectionTests(ctx context.Context) {
 	defer func() { cancel() }()
 
 	for t.wake.Wait(ctx, loginRetryInterval, nil) {
-		s := r.opts.Snapshots.Load()
+		s := t.opts.Snapshots.Load()
 		view := s.Cluster
 		if view.DB() == nil || !view.Data.IsMasterRouted() {
 			continue
@@ -75,7 +81,7 @@ func (r *Reporter) RunConnectionTests(ctx context.Context) {
 		}
 		// A periodic test must not cancel an earlier one before its timeout.
 		interval = max(interval, view.Settings().RequestTimeout.Duration+loginRetryInterval/2)
-		switch isDue := startedAt.IsZero() || r.opts.Clock.Since(startedAt) >= interval; {
+		switch isDue := startedAt.IsZero() || t.opts.Transitions.Clock.Since(startedAt) >= interval; {
 		case request.ID != "" && request.ID != answered:
 			answered = request.ID
 		case isDue && view.Switchover == nil:
@@ -88,7 +94,7 @@ func (r *Reporter) RunConnectionTests(ctx context.Context) {
 		round.Wait()
 		roundCtx, cancelRound := context.WithCancel(ctx)
 		cancel = cancelRound
-		startedAt = r.opts.Clock()
+		startedAt = t.opts.Transitions.Clock()
 		for _, peer := range t.selectPeers(s, request) {
 			round.Go(func() { t.testPeer(roundCtx, s, peer, request.ID) })
 		}
@@ -100,7 +106,7 @@ func (r *Reporter) RunConnectionTests(ctx context.Context) {
 //
 // A switchover awaits only the test of its target. But if that fails, the tests of the other standbys select the next
 // target, which would otherwise cost one timeout for each standby that can't be reached.
-func (t *standbyLoginTester) selectPeers(s snapshot.Snapshot, request cluster.ConnectionRequest) []*cluster.DB {
+func (t *StandbyTester) selectPeers(s snapshot.Snapshot, request cluster.ConnectionRequest) []*cluster.DB {
 	cd := s.Cluster.Data
 	peers := cd.HealthyStandbys()
 	if request.ID != "" || isStrict(s) || cd.IsRestarting() {
@@ -132,8 +138,8 @@ func isStrict(s snapshot.Snapshot) bool {
 }
 
 // testPeer tests one DB and records the result, unless ctx ends first. request is "" for a periodic test.
-func (t *standbyLoginTester) testPeer(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB, request string) {
-	previous := t.latest()[peer.UID]
+func (t *StandbyTester) testPeer(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB, request string) {
+	previous := t.Latest()[peer.UID]
 	isMaster := peer == s.Cluster.Data.Master()
 	expectsRejection := isStrict(s) && !isMaster
 
@@ -158,11 +164,11 @@ func (t *standbyLoginTester) testPeer(ctx context.Context, s snapshot.Snapshot, 
 }
 
 // logIn returns nil if the DB accepts one of the replication role's passwords.
-func (t *standbyLoginTester) logIn(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB) (err error) {
+func (t *StandbyTester) logIn(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB) (err error) {
 	ctx, cancel := s.Cluster.WithRequestTimeout(ctx)
 	defer cancel()
 
-	for _, withPassword := range t.opts.ReplicationLogins(LoginSource(s.Cluster.DB(), peer)) {
+	for _, withPassword := range t.opts.ReplicationLogins(conf.LoginSource(s.Cluster.DB(), peer)) {
 		if err = t.opts.Client.CheckReplicationLogin(ctx, withPassword); !errors.Is(err, postgresql.ErrLoginRejected) {
 			break
 		}
@@ -192,18 +198,14 @@ func classifyLogin(err error, atMaster, expectsRejection bool) cluster.Connectio
 	return cluster.ConnectionTest{Error: describeLoginError(err)}
 }
 
-func describeLoginError(err error) string {
-	return cmp.Or(postgresql.LoginOf(err).Error, strings.ReplaceAll(err.Error(), "\n", ": "))
-}
-
-func (t *standbyLoginTester) anyFails() bool {
+func (t *StandbyTester) anyFails() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Contains(slices.Collect(maps.Values(t.failing)), true)
 }
 
-// latest returns the results to publish, which are never nil.
-func (t *standbyLoginTester) latest() cluster.ConnectionTests {
+// Latest returns the results to publish, which are never nil.
+func (t *StandbyTester) Latest() cluster.ConnectionTests {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.tests)
