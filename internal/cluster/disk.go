@@ -40,7 +40,7 @@ const (
 	DiskFailing DiskState = "fails" // writes fail
 	DiskFull    DiskState = "full"  // free space is below minFreeDiskSpace
 	// DiskSlow means that a write takes long on a file system that doesn't show whether its device advances, such as NFS,
-	// Btrfs or ZFS. After Settings.SlowDiskTimeout it becomes DiskHanging.
+	// Btrfs or ZFS. After Settings.OverloadTimeout it becomes DiskHanging.
 	DiskSlow DiskState = "slow"
 )
 

@@ -239,7 +239,7 @@ type PostgresState struct {
 	// in force when SynchronousStandbys was sampled (protocol.md K8).
 	SyncGeneration int64 `json:"syncGeneration,omitempty"`
 	// UnverifiedStandbys lists the standbys in whose name another WAL client may have confirmed commits, or that may have
-	// confirmed zeros in place of MissingWAL, and that were not proven in sync since; DB UIDs.
+	// confirmed zeros in place of DeletedWAL, and that were not proven in sync since; DB UIDs.
 	UnverifiedStandbys []string `json:"unverifiedStandbys,omitempty"`
 	// ReplayPositions has the replay positions that the followers report, by DB UID.
 	ReplayPositions map[string]wal.LSN `json:"replayed,omitempty"`
@@ -289,8 +289,8 @@ type PostgresState struct {
 	// LostWAL, unless 0, is a previously published replay position that the data directory no longer
 	// reached at its last start.
 	LostWAL wal.LSN `json:"lostWAL,omitempty"`
-	// MissingWAL names a segment that a running primary has written since its last checkpoint, and that has been deleted.
-	MissingWAL string `json:"missingWAL,omitempty"`
+	// DeletedWAL names a segment that a running primary has written since its last checkpoint, and that has been deleted.
+	DeletedWAL string `json:"missingWAL,omitempty"`
 	// WALReset is NotReset unless pg_resetwal was run on the DB's data. The instance is then never Healthy.
 	WALReset WALReset `json:"walReset,omitempty"`
 	// Login says why new logins to the running instance fail. Unless the failure is fatal, the instance can be Healthy

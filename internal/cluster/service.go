@@ -144,8 +144,8 @@ func stateOf(report *PostgresState, db *DB, protocol Protocol) ServiceState {
 // the more recent evidence.
 func causeOf(report *PostgresState) (Cause, string) {
 	switch {
-	case report.MissingWAL != "":
-		return WALMissing, report.MissingWAL
+	case report.DeletedWAL != "":
+		return WALMissing, report.DeletedWAL
 	case report.Login.Failure != "":
 		return report.Login.Failure, report.Login.Error
 	case report.StartFailures >= MaxStartFailures:

@@ -128,9 +128,9 @@ func (s Settings) CommitsStalledDelay() time.Duration {
 	return max(s.FailInterval.Duration-TestCommitTimeout, s.FailInterval.Duration/2)
 }
 
-// SlowDiskTimeout is how long a master may wait for a disk without any progress, if that disk may only be saturated.
-// It is five minutes, unless failInterval is below its default (protocol.md F5).
-func (s Settings) SlowDiskTimeout() time.Duration {
+// OverloadTimeout is how long a master may make no progress while its disk may only be saturated, or while it lacks
+// processor time. It is five minutes, unless failInterval is below its default (protocol.md F5).
+func (s Settings) OverloadTimeout() time.Duration {
 	return 15 * min(s.FailInterval.Duration, defaultFailInterval)
 }
 

@@ -136,8 +136,8 @@ type Sample struct {
 	// is saturated.
 	OldestWAL   string // name of the oldest segment from which a standby can stream
 	SegmentSize uint64 // in bytes
-	// MissingWAL names a segment after a primary's last checkpoint that has been deleted. It is as old as OldestWAL.
-	MissingWAL string
+	// DeletedWAL names a segment after a primary's last checkpoint that has been deleted. It is as old as OldestWAL.
+	DeletedWAL string
 	// Unarchived is the number of WAL files that the instance has yet to archive, and ArchiveWait is how
 	// long the first of them has waited.
 	Unarchived  int

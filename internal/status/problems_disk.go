@@ -45,7 +45,7 @@ func slowDisk(b *builder, keeper, path string) event.Problem {
 	p.Severity = event.Warning
 	if keeper == b.status.Master {
 		p.Text += fmt.Sprintf(" The master is replaced if it writes no WAL for %s. If you know that the disk hangs, "+
-			"\"stolonctl failkeeper\" replaces it sooner.", FormatDuration(b.settings.SlowDiskTimeout()))
+			"\"stolonctl failkeeper\" replaces it sooner.", FormatDuration(b.settings.OverloadTimeout()))
 	}
 	return p
 }

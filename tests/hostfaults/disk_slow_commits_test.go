@@ -207,11 +207,11 @@ func TestMasterWithABusyDiskIsReplacedIfItCompletesNoCommits(t *testing.T) {
 }
 
 // Btrfs doesn't show whether its device advances, so a disk that hangs can't be told from a saturated one.
-func TestMasterWhoseWALStandsStillIsReplacedAfterSlowDiskTimeout(t *testing.T) {
+func TestMasterWhoseWALStandsStillIsReplacedAfterOverloadTimeout(t *testing.T) {
 	t.Parallel()
 	spec := harness.Spec{"synchronousReplication": true, "sleepInterval": "1s", "failInterval": "7s"}
 	s := startDiskSiteOn(t, powercut.Btrfs, spec)
-	timeout := s.Data().Cluster.Spec.Settings().SlowDiskTimeout()
+	timeout := s.Data().Cluster.Spec.Settings().OverloadTimeout()
 	defer s.throttleMaster(0)
 	s.host.Throttle(s.walVolume, 2)
 

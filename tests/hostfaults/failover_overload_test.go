@@ -74,10 +74,10 @@ func TestMasterStaysWhileItIsShortOfProcessorTime(t *testing.T) {
 	}
 }
 
-func TestOverloadedMasterThatHangsIsReplacedAfterSlowDiskTimeout(t *testing.T) {
+func TestOverloadedMasterThatHangsIsReplacedAfterOverloadTimeout(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 3, harness.Spec{"synchronousReplication": true, "sleepInterval": "1s", "failInterval": "10s"})
-	timeout := s.Data().Cluster.Spec.Settings().SlowDiskTimeout()
+	timeout := s.Data().Cluster.Spec.Settings().OverloadTimeout()
 	o := prepareOverload(s)
 	s.stopBackendWith(walWriteLock)
 	o.start()

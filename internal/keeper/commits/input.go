@@ -16,7 +16,7 @@ type input struct {
 	now             mono.Time
 	instance        postgresql.Observation
 	failInterval    time.Duration
-	slowDiskTimeout time.Duration
+	overloadTimeout time.Duration
 	// routed reports that clients are routed to the instance, and that no switchover stops it.
 	routed bool
 	// storeLost reports that the keeper's heartbeats don't reach the store.

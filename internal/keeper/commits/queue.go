@@ -104,10 +104,10 @@ func (q *queue) observeLongFlush(in input, inDoubt bool) {
 // the saturated disk, which explains only some.
 //
 // Neither proves that the server works. The device may work only for others, or hang without showing it, and the
-// process may be running a query. So both explanations end when the WAL has not advanced for slowDiskTimeout.
+// process may be running a query. So both explanations end when the WAL has not advanced for overloadTimeout.
 func (q *queue) observeOverload(in input, inDoubt, walAdvanced, awaitsDisk bool) (awaitsSaturatedDisk bool) {
 	reading := stall.Reading[struct{}]{Advanced: walAdvanced || !inDoubt, Works: true}
-	if q.walStandstill.Observe(in.now, reading, stall.Limits{MaxExcuse: in.slowDiskTimeout}) == stall.Stuck {
+	if q.walStandstill.Observe(in.now, reading, stall.Limits{MaxExcuse: in.overloadTimeout}) == stall.Stuck {
 		return false
 	}
 
@@ -124,5 +124,5 @@ func (q *queue) lacksCPU(in input) bool {
 
 // diskDelaysSamples reports whether the saturated disk, from which the samples must read, explains why there are none.
 func (q *queue) diskDelaysSamples(in input) bool {
-	return in.happenedWithin(q.awaitedDiskAt, in.failInterval) && in.happenedWithin(q.sampledAt, in.slowDiskTimeout)
+	return in.happenedWithin(q.awaitedDiskAt, in.failInterval) && in.happenedWithin(q.sampledAt, in.overloadTimeout)
 }

@@ -60,7 +60,7 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 	fencedAfter := func(d time.Duration) symptom { return func(in *input) { in.routed = in.now.Sub(0) < d } }
 	briefWait := func(in *input) { in.instance.AwaitsLWLock = in.now.Sub(0) == 5*time.Second }
 	awaitsWAL, awaitsFinalLock := testAwaits(postgresql.TestAwaitsWAL), testAwaits(postgresql.TestAwaitsFinalLock)
-	shortLimit := func(in *input) { in.slowDiskTimeout = 10 * time.Second }
+	shortLimit := func(in *input) { in.overloadTimeout = 10 * time.Second }
 	slowStandby := func(in *input) { in.standbyAwaitedSince = 1 }
 	diskHangs := func(in *input) { in.diskUnwritable = true }
 
@@ -134,7 +134,7 @@ func TestOnlyCommitsOfClientsReplaceASample(t *testing.T) {
 
 func TestSaturatedDiskExplainsLateSamplesForALimitedTime(t *testing.T) {
 	for timeout, want := range map[time.Duration]bool{time.Minute: true, 10 * time.Second: false} {
-		limit := func(in *input) { in.slowDiskTimeout = timeout }
+		limit := func(in *input) { in.overloadTimeout = timeout }
 		if got, _ := track([]symptom{timesOut, saturated, inKernel, limit}, false, nil); got.OnlySlow != want {
 			t.Errorf("with a limit of %s: OnlySlow = %t, want %t", timeout, got.OnlySlow, want)
 		}
@@ -177,7 +177,7 @@ func TestStallKeepsItsCauseWhenTheStandbyReturns(t *testing.T) {
 
 // track gives a tracker one sample a second, and returns its evidence after 20 s and the number of its tests.
 func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, tests int) {
-	in := input{routed: true, failInterval: 20 * time.Second, slowDiskTimeout: 5 * time.Minute}
+	in := input{routed: true, failInterval: 20 * time.Second, overloadTimeout: 5 * time.Minute}
 	in.instance.Queried = true
 	in.instance.SyncNames = "a"
 	in.instance.Confirmed = 1

@@ -176,7 +176,7 @@ func (w *Watcher) input(t *tracker) input {
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
 		walSaturated:   w.opts.WALSaturated(),
 
-		slowDiskTimeout:     settings.SlowDiskTimeout(),
+		overloadTimeout:     settings.OverloadTimeout(),
 		standbyAwaitedSince: w.lock.Get().standbyAwaitedSince(now),
 	}
 	if !in.hasCurrentSample() || t.test.phase != noTest {

@@ -189,7 +189,7 @@ func (d *Monitor) detectHang() {
 	waited, isUnknown := now.Sub(call.began), call.device.written() == 0
 	switch {
 	case waited < hangTimeout:
-	case isUnknown && waited < d.reader.View().Settings().SlowDiskTimeout():
+	case isUnknown && waited < d.reader.View().Settings().OverloadTimeout():
 		measured = cluster.DiskSlow
 	case isUnknown || !isSaturated:
 		measured = cluster.DiskHanging

@@ -16,7 +16,7 @@ import (
 // meanwhile (protocol.md F1).
 //
 // NFS, Btrfs and ZFS name no device whose writes could be counted. There, a write that waits always counts as a sign
-// of saturation, and only Settings.SlowDiskTimeout limits the wait.
+// of saturation, and only Settings.OverloadTimeout limits the wait.
 const (
 	minQueueWait = time.Second
 	// minProgress is in bytes. It is more than a few blocks, because a device on which one request hangs may still

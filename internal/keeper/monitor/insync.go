@@ -53,7 +53,7 @@ func (t *syncTracker) observe(o postgresql.Observation, list conf.SyncList) (inS
 		return nil
 	}
 	recentImpostor := t.observeImpostors(o)
-	t.observeMissingWAL(o)
+	t.observeDeletedWAL(o)
 
 	if list.IsOverridden(o) {
 		t.markListUnverified(list)
@@ -101,10 +101,10 @@ func (t *syncTracker) observeImpostors(o postgresql.Observation) (recent bool) {
 	return recent
 }
 
-// observeMissingWAL marks the listed standbys as unverified that don't stream from a primary whose WAL is missing.
-func (t *syncTracker) observeMissingWAL(o postgresql.Observation) {
+// observeDeletedWAL marks the listed standbys as unverified that don't stream from a primary whose WAL is missing.
+func (t *syncTracker) observeDeletedWAL(o postgresql.Observation) {
 	t.requiredReplay = min(t.requiredReplay, o.Position) // the primary's data may have been replaced since
-	if o.MissingWAL == "" {
+	if o.DeletedWAL == "" {
 		return
 	}
 	names, _ := conf.ParseSyncNames(o.SyncNames) // PostgreSQL has accepted it

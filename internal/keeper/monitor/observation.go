@@ -112,7 +112,7 @@ func sameServer(a, b postgresql.Observation) bool {
 	return a.Incarnation() == b.Incarnation() &&
 		a.Running == b.Running &&
 		a.Queried == b.Queried &&
-		a.MissingWAL == b.MissingWAL &&
+		a.DeletedWAL == b.DeletedWAL &&
 		a.SampleLogin == b.SampleLogin
 }
 

@@ -246,7 +246,7 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	st.TimelinesHistory = relevantHistory(sample.History, s.Cluster.Data)
 	st.XLogPos = sample.Position
 	st.OlderWalFile = sample.OldestWAL
-	st.MissingWAL = sample.MissingWAL
+	st.DeletedWAL = sample.DeletedWAL
 	if observed.Recovered || sample.ReplayEstimated {
 		st.ReplayPos, st.ReplayEstimated = sample.Replayed, sample.ReplayEstimated
 	}

@@ -102,7 +102,7 @@ func (f *walFiles) has(name string) bool {
 	return err == nil
 }
 
-// addSummary sets s.OldestWAL, s.MissingWAL, s.Unarchived and s.ArchiveWait. segments is the result of f.segments for
+// addSummary sets s.OldestWAL, s.DeletedWAL, s.Unarchived and s.ArchiveWait. segments is the result of f.segments for
 // s. A field stays zero if its directory can't be listed.
 func (f *walFiles) addSummary(s *postgresql.Sample, segments pgwal.Segments) {
 	if f.listsInBackground(s) {
@@ -114,7 +114,7 @@ func (f *walFiles) addSummary(s *postgresql.Sample, segments pgwal.Segments) {
 	}
 
 	s.OldestWAL = f.summary.oldest
-	s.MissingWAL = f.summary.missing
+	s.DeletedWAL = f.summary.missing
 	s.Unarchived = f.summary.unarchived
 	s.ArchiveWait = f.summary.archiveWait
 }

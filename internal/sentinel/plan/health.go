@@ -132,7 +132,7 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 	if unverified := cluster.Intersect(status.SynchronousStandbys, report.UnverifiedStandbys); len(unverified) > 0 {
 		status.SynchronousStandbys = without(status.SynchronousStandbys, unverified...)
 		why := "the master's list was overridden, or another WAL client has confirmed commits in the names of "
-		if report.MissingWAL != "" {
+		if report.DeletedWAL != "" {
 			why = "the master's deleted WAL may have commits that never reached "
 		}
 		d.emit(dbEvent(event.SyncStandbysInDoubt, db, why+strings.Join(keeperUIDs(d, unverified), ", ")))
