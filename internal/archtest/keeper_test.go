@@ -11,11 +11,18 @@ import (
 	"testing"
 )
 
-// keeperWriters are the keeper's packages that may change the instance or files. doc/internals/architecture.md says
-// what each may touch.
-var keeperWriters = []string{
-	"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile", "internal/keeper/commits",
-	"internal/keeper/tablespace", "internal/keeper/unblock", "internal/keeper/slots",
+// keeperWriters are the keeper's packages that may use any method that changes the instance or files.
+var keeperWriters = []string{"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile"}
+
+// loopWriters has the methods of that kind that a loop beside the steps may use. Before you add one, try to make the work
+// a step. Otherwise add it to the table in doc/internals/architecture.md too.
+var loopWriters = map[string][]string{
+	"internal/keeper/commits":    {"PrepareTestCommit", "TestCommit", "TerminateBackend"},
+	"internal/keeper/slots":      {"AdvanceSlot", "Checkpoint", "CreateSlot", "DropSlot"},
+	"internal/keeper/tablespace": {"Check"},
+	"internal/keeper/unblock": {
+		"CancelRecoveryConflicts", "ResumeReplay", "TerminateClients", "TerminateWALSender", "WakeRecovery",
+	},
 }
 
 // instanceOptions are the fields of keeper.Options through which the instance can be changed.
@@ -96,7 +103,8 @@ func TestOnlyTheKeepersWritersCanChangeTheInstance(t *testing.T) {
 			continue
 		}
 		checked[f.Package] = true
-		for _, finding := range changesOfInstance(f, methods) {
+		isAllowed := func(method string) bool { return slices.Contains(loopWriters[f.Package], method) }
+		for _, finding := range changesOfInstance(f, slices.DeleteFunc(slices.Clone(methods), isAllowed)) {
 			t.Error(finding)
 		}
 	}
@@ -124,5 +132,32 @@ func TestChangesOfInstanceAreFound(t *testing.T) {
 		if got := changesOfInstance(File{Path: "x.go", AST: parsed, Fset: fset}, changingMethods(t)); len(got) != want {
 			t.Errorf("%s: got %v, want %d findings", source, got, want)
 		}
+	}
+}
+
+// Package report only encodes. Work of its own, or state that the loops read, would make it a part of their decisions.
+func TestReportHasNoLoopAndNoLoopImportsIt(t *testing.T) {
+	const report = "internal/keeper/report"
+	for _, f := range repository(t) {
+		if f.Test || !strings.HasPrefix(f.Package, "internal/keeper/") {
+			continue
+		}
+		ast.Inspect(f.AST, func(n ast.Node) bool {
+			var startsWork bool
+			switch n := n.(type) {
+			case *ast.ImportSpec:
+				if n.Path.Value == `"stolon/`+report+`"` {
+					t.Error(f.finding(n.Pos(), "only package keeper may import report; add a field to report.Sources"))
+				}
+			case *ast.GoStmt, *ast.SelectStmt:
+				startsWork = true
+			case *ast.SelectorExpr:
+				startsWork = slices.Contains([]string{"Go", "Sleep", "Wait", "AfterFunc", "NewTicker"}, n.Sel.Name)
+			}
+			if startsWork && f.Package == report {
+				t.Error(f.finding(n.Pos(), "report must neither wait nor start a goroutine; give the loop a package"))
+			}
+			return true
+		})
 	}
 }

@@ -109,7 +109,7 @@ type Options struct {
 	BackendsHang func() bool
 }
 
-// Executor runs the steps, and the few things that can't wait for a step to end.
+// Executor runs the steps, and the two parts of their work that can't wait for a step to end.
 type Executor struct {
 	loop     *loop
 	instance *instance
