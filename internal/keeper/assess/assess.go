@@ -1,8 +1,10 @@
 // Package assess concludes what state a keeper's instance is in. It is pure.
 //
 // Start with Assess. Package report encodes its result in the heartbeat, from which cluster.Assess derives the
-// cluster.Service of the same name. The sentinel's table of triggers (sentinel/judge/verdict.go) then decides whether a
-// master is replaced. settings.go finds the settings that are not in effect.
+// cluster.Service of the same name. Detector.failingDB in sentinel/detector then decides when a master without a sample
+// has failed, and the table in sentinel/judge/verdict.go has all reasons for its replacement.
+//
+// settings.go finds the settings that are not in effect.
 package assess
 
 import (
@@ -34,9 +36,10 @@ const (
 	// failInterval for that. It is cluster.Down, or what its Login implies.
 	Down State = iota
 	// Broken means that the keeper can't or won't start the instance. Waiting would only prolong the outage, so a master
-	// is replaced at once. It is cluster.Broken.
+	// has failed at once. It is cluster.Broken.
 	Broken
-	// Slow means that a primary gives no sample, but that its commits advance. It is not replaced. It is cluster.Slow.
+	// Slow means that a primary gives no sample, but that its commits advance. It is cluster.Slow, which the sentinel
+	// counts as healthy (sentinel/detector/observe.go).
 	Slow
 	// Sampled means that there is a current sample, whose positions are published.
 	Sampled
