@@ -25,7 +25,7 @@ var (
 const sharedDirVariable = "STOLON_TEST_SHARED_DIR"
 
 func TestMain(m *testing.M) {
-	harness.SetDefaultParallelism(4)
+	harness.SetDefaultParallelism(3)
 	if os.Getenv(sharedDirVariable) != "" {
 		os.Exit(harness.RunUnprivileged(m.Run))
 	}

@@ -13,7 +13,7 @@ import (
 
 // TestMain re-executes the tests as an ordinary user if "go test" runs as root.
 func TestMain(m *testing.M) {
-	harness.SetDefaultParallelism(6)
+	harness.SetDefaultParallelism(3)
 	for variable, file := range map[string]string{
 		alertRules: "examples/monitoring/alerts.yaml",
 		dashboard:  "examples/monitoring/dashboard.json",

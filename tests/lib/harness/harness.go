@@ -444,7 +444,7 @@ func (c *Cluster) Ctl(args ...string) string {
 	c.t.Helper()
 	stdout, stderr, code := c.RunCtl("", args...)
 	if code != 0 {
-		c.t.Fatalf("stolonctl %s: exit status %d: %s", strings.Join(args, " "), code, stderr)
+		c.t.Fatalf("stolonctl %s: exit status %d: %s%s", strings.Join(args, " "), code, stdout, stderr)
 	}
 	return stdout
 }

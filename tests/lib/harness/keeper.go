@@ -197,7 +197,8 @@ func (k *Keeper) StopWriters(timeout time.Duration) {
 		// A process that is stopped in the middle of a write would hold a lock.
 		Await(k.t, timeout, "the "+kind+" is stopped while it is idle", func() (string, bool) {
 			k.SignalServer(kind, unix.SIGSTOP)
-			event := k.SQL().Query("select coalesce(wait_event, '') from pg_stat_activity where backend_type = '" + kind + "'")
+			event := k.SQL().Query("select coalesce(wait_event, 'running') from pg_stat_activity " +
+				"where backend_type = '" + kind + "'")
 			if !slices.Contains(idle, event) {
 				k.SignalServer(kind, unix.SIGCONT)
 			}
