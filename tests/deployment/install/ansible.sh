@@ -192,6 +192,13 @@ check_update() {
 	want_all_rows
 }
 
+has_current_copy() {
+	on "$1" <<'END'
+members() { jq -c '[.cluster.status.master, (.dbs | keys)]' "$@"; }
+[ "$(members /var/backups/stolon/clusterdata-*.json | tail -n 1)" = "$(stolonctl clusterdata read | members)" ]
+END
+}
+
 check_losses() {
 	control <<<'mv ~/cluster/secrets ~/lost'
 	playbook_stops "is missing or differs"
@@ -207,7 +214,13 @@ check_losses() {
 	playbook_stops "agree with that" -e stolon_postgresql_version=15
 	playbook_stops "agree with that" -e stolon_cluster_name=other
 
-	on db1 <<<'/etc/cron.daily/stolon-clusterdata && etcdctl del --prefix stolon/' >/dev/null
+	# Only cron can have copied the cluster data that has the new master.
+	on db1 <<<'stolonctl switchover --yes && stolonctl wait' >/dev/null
+	local host
+	for host in $hosts; do
+		within 130 "$host has copied the cluster data after a change of master" has_current_copy "$host"
+	done
+	on db1 <<<'etcdctl del --prefix stolon/' >/dev/null
 	playbook_stops "Restore the cluster data"
 	want_no_change
 	operation "Restore the cluster data"
