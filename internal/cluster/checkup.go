@@ -53,8 +53,9 @@ type Checkup struct {
 	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local. For a
 	// subscription only local counts, because the commit guard makes off wait.
 	AsyncCommits []CommitSetting `json:"asyncCommits,omitempty"`
-	// Pglogical reports that the instance subscribes with pglogical, whose workers the commit guard can't make wait: they
-	// would confirm a commit to their provider even if a shutdown had ended the wait.
+	// Pglogical reports that the instance subscribes with pglogical, whose workers the commit guard can't make wait. A
+	// shutdown would not end that wait, and after any other end they would confirm the commit to their provider
+	// (handle_sigterm in pglogical_worker.c, apply_work in pglogical_apply.c).
 	Pglogical bool `json:"pglogical,omitempty"`
 	// RemoteApply are up to five subscriptions, roles and databases whose synchronous_commit is remote_apply.
 	RemoteApply []CommitSetting `json:"remoteApply,omitempty"`

@@ -38,8 +38,8 @@ const (
 	// Broken means that the keeper can't or won't start the instance. Waiting would only prolong the outage, so a master
 	// has failed at once. It is cluster.Broken.
 	Broken
-	// Slow means that a primary gives no sample, but that its commits advance. It is cluster.Slow, which the sentinel
-	// counts as healthy (sentinel/detector/observe.go).
+	// Slow means that a primary gives no sample, but that its commits advance. It is cluster.Slow. Each heartbeat
+	// that says so restarts the sentinel's failInterval (sentinel/detector/observe.go), so the master stays.
 	Slow
 	// Sampled means that there is a current sample, whose positions are published.
 	Sampled

@@ -46,6 +46,25 @@ func TestNextInUpgrade(t *testing.T) {
 	})
 }
 
+// A client that bypasses the proxies would lose its commits in an automatic rollback (protocol.md U2).
+func TestUsersAreLockedOutWhileAnUpgradeCanBeRolledBack(t *testing.T) {
+	for phase, want := range map[cluster.UpgradePhase]bool{cluster.UpgradeStarting: false, cluster.UpgradeServed: true} {
+		in := master(func(in *Input) {
+			async(in) // so that nothing else locks them out
+			in.Data.Cluster.Status.Upgrade = &cluster.Upgrade{Phase: phase, Master: in.Data.TargetOf(in.Data.Master())}
+			setApplied(in, conf.Primary, true)
+		})
+		if step := Next(in); admitsUsers(runOf(step).Config) != want {
+			t.Errorf("%s: the running master gets %T, want users to be admitted: %t", phase, step, want)
+		}
+
+		down(&in)
+		if start, ok := Next(in).(Start); !ok || admitsUsers(start.Config) != want {
+			t.Errorf("%s: the stopped master gets %T, want a start that admits users: %t", phase, Next(in), want)
+		}
+	}
+}
+
 func TestRejectedParametersAreTriedAgainWithAnotherVersion(t *testing.T) {
 	for major, want := range map[int]bool{17: true, 15: false} {
 		s := State{DataMajor: 17}
