@@ -42,6 +42,24 @@ func (s *Spec) LeavesMinimumOpen(besideLegacy bool) bool {
 	return s.SynchronousReplication == nil && s.MinSynchronousStandbys == nil && !besideLegacy
 }
 
+// StandbysForMinimum is how many possible synchronous standbys a cluster needs, so that an automatic minimum of 1
+// doesn't make its writes depend on a single one.
+const StandbysForMinimum = 2
+
+// LowersAutomaticMinimum reports whether the leading sentinel is about to set an automatic minimum to 0, because the
+// cluster has too few keepers, dead or alive. The cluster must have a master.
+func (c *ClusterData) LowersAutomaticMinimum() bool {
+	keepers := 0
+	for uid, k := range c.Keepers {
+		if uid != c.Master().Spec.KeeperUID && k.MayBeSynchronous() {
+			keepers++
+		}
+	}
+	settings := c.Cluster.Spec.Settings()
+	isRaised := c.Cluster.Status.AutomaticMinimum && settings.Synchronous() && settings.MinSynchronousStandbys > 0
+	return isRaised && keepers < StandbysForMinimum
+}
+
 // NamesMinimum reports whether a valid spec or patch mentions minSynchronousStandbys, even as null.
 func NamesMinimum(input []byte) bool {
 	mentioned, _ := mentionedIn(input) // invalid input mentions nothing

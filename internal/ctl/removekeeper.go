@@ -62,8 +62,11 @@ func warnOfRemoval(e *env, s live.Snapshot, k status.Keeper) {
 
 	without := s.State.Data.Clone()
 	delete(without.DBs, without.DBOf(k.UID).UID)
-	settings := without.Cluster.Spec.Settings()
-	if shortage := standbyShortage(without, settings); shortage != "" {
+	delete(without.Keepers, k.UID)
+	if without.Master() != nil && without.LowersAutomaticMinimum() {
+		e.warnf("minSynchronousStandbys falls to 0 without this keeper, so that writes continue while there is no " +
+			"standby, and are then on a single disk")
+	} else if shortage := standbyShortage(without, without.Cluster.Spec.Settings()); shortage != "" {
 		e.warnf("ALL WRITES WAIT without this keeper, %s", shortage)
 	}
 }

@@ -76,19 +76,25 @@ func (o *updateOptions) run(e *env, args []string) error {
 
 	// The input is applied again, because another user may have changed the spec since it was read.
 	var change specChange
+	var fixesMinimum bool
 	err = e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
 		previous, wasAutomatic := cd.Cluster.Spec, cd.Cluster.Status.AutomaticMinimum
 		if _, err := o.apply(e, cd, input.JSON); err != nil {
 			return cluster.HistoryEntry{}, err
 		}
 		change = specChange{clusterUID: cd.Cluster.UID, before: previous, after: cd.Cluster.Spec, wasAutomatic: wasAutomatic}
+		fixesMinimum = wasAutomatic && !cd.Cluster.Status.AutomaticMinimum
 		return specChangeEntry(previous.Settings(), change.after.Settings()), nil
 	})
 	if err != nil {
 		return err
 	}
 
-	reportSpecChange(e, change.before.Settings(), change.after.Settings())
+	if fixesMinimum && change.isEmpty() {
+		e.notef("minSynchronousStandbys keeps its value, and no longer follows the number of keepers\n")
+	} else {
+		reportSpecChange(e, change.before.Settings(), change.after.Settings())
+	}
 	if change.isEmpty() && !o.noWait {
 		if err := o.awaitEarlierUpdate(e, change, input.JSON); err != nil {
 			return err

@@ -1,13 +1,10 @@
 package plan
 
 import (
+	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/sentinel/election"
 )
-
-// standbysForMinimum is how many possible synchronous standbys a cluster needs, so that a minimum of 1 doesn't make its
-// writes depend on a single one.
-const standbysForMinimum = 2
 
 // updateAutomaticMinimum sets a minSynchronousStandbys that no user has chosen (protocol.md S27). The value is stored
 // in the spec, so that the processes of every version agree on it.
@@ -16,12 +13,7 @@ func updateAutomaticMinimum(d *draft, c *election.Cluster) {
 		return
 	}
 
-	keepers, streaming := 0, 0
-	for uid, k := range d.data.Keepers {
-		if uid != c.Master.KeeperUID && k.MayBeSynchronous() {
-			keepers++
-		}
-	}
+	streaming := 0
 	for _, m := range c.Standbys(election.Ready) {
 		if m.CanConfirmCommits {
 			streaming++
@@ -31,9 +23,9 @@ func updateAutomaticMinimum(d *draft, c *election.Cluster) {
 	// A standby that is in sync shows that the higher minimum delays no commit now.
 	hasStandbyInSync := len(c.Master.DB.Status.SynchronousStandbys) > 0
 	switch minimum := d.settings.MinSynchronousStandbys; {
-	case minimum == 0 && streaming >= standbysForMinimum && hasStandbyInSync:
+	case minimum == 0 && streaming >= cluster.StandbysForMinimum && hasStandbyInSync:
 		setMinimum(d, 1, "minSynchronousStandbys: 0 -> 1, because two standbys stream; writes now wait for one")
-	case minimum > 0 && keepers < standbysForMinimum:
+	case d.data.LowersAutomaticMinimum():
 		setMinimum(d, 0, "minSynchronousStandbys: 1 -> 0, because fewer than two keepers can have a synchronous standby")
 	}
 }
