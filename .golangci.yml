@@ -79,21 +79,22 @@ linters:
             - "**/internal/keeper/disks/**"
             - "**/internal/keeper/masterwatch/**"
             - "**/internal/keeper/commits/**"
+            - "**/internal/keeper/unblock/**"
             - "**/internal/keeper/clusterview/**"
             - "!$test"
           deny:
-            - {pkg: os$, desc: this package only reads}
-            - {pkg: stolon/internal/atomicfile, desc: this package only reads}
-            - {pkg: stolon/internal/keeper/archive, desc: this package only reads}
-            - {pkg: stolon/internal/keeper/execute, desc: this package only reads}
-            - {pkg: stolon/internal/keeper/statefile, desc: this package only reads}
-            - {pkg: stolon/internal/postgresql/client, desc: this package only reads}
-            - {pkg: stolon/internal/postgresql/datadir, desc: this package only reads}
-            - {pkg: stolon/internal/postgresql/pgwal, desc: this package only reads}
-            - {pkg: stolon/internal/postgresql/postmaster, desc: this package only reads}
-            - {pkg: stolon/internal/postgresql/proc, desc: this package only reads}
-            - {pkg: stolon/internal/postgresql/provision, desc: this package only reads}
-            - {pkg: stolon/internal/postgresql/upgrade, desc: this package only reads}
+            - {pkg: os$, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/atomicfile, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/keeper/archive, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/keeper/execute, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/keeper/statefile, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/postgresql/client, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/postgresql/datadir, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/postgresql/pgwal, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/postgresql/postmaster, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/postgresql/proc, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/postgresql/provision, desc: use the interfaces of this package}
+            - {pkg: stolon/internal/postgresql/upgrade, desc: use the interfaces of this package}
 
         # Each of these dependencies is confined to the packages that are excluded with "!".
         test-support:

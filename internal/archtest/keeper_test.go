@@ -19,7 +19,7 @@ var keeperWriters = []string{"internal/keeper/execute", "internal/keeper/archive
 var loopWriters = map[string][]string{
 	"internal/keeper/commits":    {"PrepareTestCommit", "TestCommit", "TerminateBackend"},
 	"internal/keeper/slots":      {"AdvanceSlot", "Checkpoint", "CreateSlot", "DropSlot"},
-	"internal/keeper/tablespace": {"Check"},
+	"internal/keeper/tablespace": {"Check"}, // its Guard has a method with the name of the upgrader's
 	"internal/keeper/unblock": {
 		"CancelRecoveryConflicts", "ResumeReplay", "TerminateClients", "TerminateWALSender", "WakeRecovery",
 	},

@@ -296,7 +296,7 @@ type PostgresState struct {
 	// Login says why new logins to the running instance fail. Unless the failure is fatal, the instance can be Healthy
 	// meanwhile, because the keeper uses an existing connection.
 	Login Login `json:"login,omitzero"`
-	// StartFailures counts consecutive failed starts; see MaxStartFailures.
+	// StartFailures counts consecutive failed starts. It is at least MaxStartFailures if the keeper won't attempt one.
 	StartFailures int `json:"failedStart,omitempty"`
 	// StartError is the reason for the last failed start, if known. It is informational.
 	StartError string `json:"startError,omitempty"`

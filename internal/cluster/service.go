@@ -75,7 +75,7 @@ type Cause string
 const (
 	NoReport    Cause = "noReport"    // the heartbeat is about another DB, or none
 	StartFailed Cause = "startFailed" // the last start has failed, and the next may succeed
-	CannotStart Cause = "cannotStart" // MaxStartFailures starts have failed
+	CannotStart Cause = "cannotStart" // MaxStartFailures starts have failed, or the keeper won't attempt one
 	SamplesLate Cause = "samplesLate" // the instance runs, but the keeper's queries take too long
 	// WALMissing means that a running primary has lost WAL after its last checkpoint, so it can't recover from a crash.
 	// Its standbys may receive zeros in place of that WAL, and confirm them.

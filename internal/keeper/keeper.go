@@ -2,8 +2,8 @@
 //
 // This package connects the keeper's components, and has what concerns the process as a whole: the claim of its UID
 // (claim.go), the passwords (credentials.go), the proxies' grants (grants.go) and the shutdown (shutdown.go). Package
-// reconcile decides on the steps, and package execute executes them. Each loop beside the steps has a package of its
-// own, and package report encodes their results.
+// reconcile decides on the steps, and package execute executes them. The loops that watch the instance beside the steps
+// have packages of their own, and package report encodes their results.
 //
 // Start with Keeper.Run, and with Keeper.build, which lists the parts. No mutex is held across a call to PostgreSQL or
 // the store.

@@ -1,8 +1,7 @@
 // Package assess concludes what state a keeper's instance is in. It is pure.
 //
-// Start with Assess. Package report encodes its result in the heartbeat, from which cluster.Assess derives the
-// cluster.Service of the same name. Detector.failingDB in sentinel/detector then decides when a master without a sample
-// has failed, and the table in sentinel/judge/verdict.go has all reasons for its replacement.
+// Start with Assess. Package report encodes its result in the heartbeat, and the sentinel decodes that as a
+// cluster.Service. Detector.failingDB in sentinel/detector then decides when a master without a sample has failed.
 //
 // settings.go finds the settings that are not in effect.
 package assess
@@ -24,8 +23,8 @@ type Input struct {
 	Login cluster.Login
 	// Stopping reports that the keeper's loops have ended.
 	Stopping bool
-	// CommitsAdvance is commits.Evidence.OnlySlow: the commits of a primary without a sample complete, or are queued.
-	CommitsAdvance bool
+	// OnlySlow is commits.Evidence.OnlySlow: the commits of a primary without a sample complete, or are queued.
+	OnlySlow bool
 }
 
 // State is the state of an instance.
@@ -36,9 +35,9 @@ const (
 	// failInterval for that. It is cluster.Down, or what its Login implies.
 	Down State = iota
 	// Broken means that the keeper can't or won't start the instance. Waiting would only prolong the outage, so a master
-	// has failed at once. It is cluster.Broken.
+	// has failed at once. A heartbeat says so with cluster.MaxStartFailures, and it arrives as cluster.Broken.
 	Broken
-	// Slow means that a primary gives no sample, but that its commits advance. It is cluster.Slow. Each heartbeat
+	// Slow means that a primary gives no sample, but that its commits are not stuck. It is cluster.Slow. Each heartbeat
 	// that says so restarts the sentinel's failInterval (sentinel/detector/observe.go), so the master stays.
 	Slow
 	// Sampled means that there is a current sample, whose positions are published.
@@ -82,7 +81,7 @@ func Assess(in Input) Instance {
 	isLate := observed.SampleTimedOut || observed.SampleAwaitsLock || (observed.HasSample() && in.isStale())
 	instance.SamplesLate = admitsLogins && isLate
 	switch {
-	case admitsLogins && in.CommitsAdvance:
+	case admitsLogins && in.OnlySlow:
 		instance.State = Slow
 	case starts.AreFinal():
 		instance.State = Broken

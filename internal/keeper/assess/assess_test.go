@@ -13,7 +13,7 @@ func TestAssess(t *testing.T) {
 	timesOut := func(in *Input) { in.Observed.Queried, in.Observed.SampleTimedOut = false, true }
 	stopped := func(in *Input) { in.Observed.Queried, in.Observed.Running = false, false }
 	stale := func(in *Input) { in.Now = in.Now.Add(time.Minute) }
-	commitsAdvance := func(in *Input) { in.CommitsAdvance = true }
+	commitsAdvance := func(in *Input) { in.OnlySlow = true }
 	stopping := func(in *Input) { in.Stopping = true }
 	paused := func(in *Input) { in.PauseID = "1" }
 	pauseJustEnded := func(in *Input) { in.State.AckedPauseID = "1" }

@@ -185,7 +185,7 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 	}
 
 	evidence, known := r.opts.Commits(), s.Assessment(in.Now)
-	known.CommitsAdvance = evidence.OnlySlow
+	known.OnlySlow = evidence.OnlySlow
 	instance := assess.Assess(known)
 
 	needsResyncDB := s.State.Refusal.NeedsResyncDB

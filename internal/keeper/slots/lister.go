@@ -3,7 +3,7 @@
 // cluster.RetentionSlot, and requests checkpoints.
 //
 // Start with Lister, whose Listing is published. Retainer executes the decisions of package retention, and Reclaimer
-// removes the WAL that either has seen released.
+// removes the WAL that a slot has released.
 package slots
 
 import (
@@ -104,7 +104,7 @@ func (l *Lister) Forget(name string) {
 }
 
 // ListLogicalSlots updates a primary's logical slots for the keeper's last info, because the successor marks only those
-// that were published.
+// that were published. It may be called only after the steps have ended.
 func (l *Lister) ListLogicalSlots(ctx context.Context) {
 	observed := l.opts.Snapshots.Instance()
 	mayHaveSlots := postgresql.AllowsLogicalSlots(observed.MajorVersion, observed.FileParameters["wal_level"])

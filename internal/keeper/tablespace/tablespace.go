@@ -62,8 +62,9 @@ func (w Watcher) Run(ctx context.Context) {
 	}
 }
 
-// watch makes the checks. Each CREATE TABLESPACE suspends a standby's replay until the next one. So they continue with
-// the last known role while the cluster data is unusable, and the last one follows the end of the suspensions.
+// watch makes the checks. A CREATE TABLESPACE suspends a standby's replay, and only a check resumes it. So the checks
+// continue with the last known role while the cluster data is unusable, and one more follows StopSuspending. A keeper
+// that has never known its role checks nothing, so a suspension from before its start lasts until it has cluster data.
 func (w Watcher) watch(ctx context.Context) {
 	var known clusterview.View
 	var urgentUntil mono.Time

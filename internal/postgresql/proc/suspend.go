@@ -51,11 +51,15 @@ func SuspendOnCreation(pid int, dir string) (*Suspender, error) {
 
 // IsSuspended reports whether the process is stopped because of a new file. One that somebody else has stopped is not.
 func (s *Suspender) IsSuspended() bool {
+	s.readEvents()
+	// After Close no further stop can follow, and Resume also discards one that is pending.
+	return s.isExpected && (s.inotify < 0 || stateOf(s.PID) == "T")
+}
+
+func (s *Suspender) readEvents() {
 	if n, _ := unix.Read(s.inotify, make([]byte, 4096)); n > 0 { // it fails if there is no event
 		s.isExpected = true
 	}
-	// After Close no further stop can follow, and Resume also discards one that is pending.
-	return s.isExpected && (s.inotify < 0 || stateOf(s.PID) == "T")
 }
 
 // Resume continues a process that IsSuspended.
@@ -67,7 +71,7 @@ func (s *Suspender) Resume() error {
 // Close ends the watch. A process that is suspended stays so until Resume. Close may be repeated.
 func (s *Suspender) Close() {
 	_, _ = unix.FcntlInt(uintptr(s.inotify), unix.F_SETFL, unix.O_NONBLOCK) // no event sends a signal from now on
-	s.IsSuspended()                                                         // it reads the events that have
+	s.readEvents()
 	_ = unix.Close(s.inotify)
 	s.inotify = -1
 }

@@ -1,5 +1,5 @@
 // Package checkup collects cluster.Checkup: the facts about an instance that change seldom. "stolonctl doctor" evaluates
-// most of them. Elections read only those in electionFacts.
+// most of them. Elections and the proxies read only those in electionFacts.
 //
 // Start with Collector.Run. schedule.go decides when, and sizes.go and asides.go have the expensive parts.
 package checkup
@@ -56,8 +56,8 @@ type Collector struct {
 }
 
 // electionFacts are published even if the instance no longer answers, because that is when they are needed. The
-// sentinel compares the Collations of the candidates with the master's, and stolonctl says from CommitGuard what the
-// election may lose.
+// sentinel compares the Collations of the candidates with the master's, and so does the read-only port of a proxy.
+// stolonctl says from CommitGuard what the election may lose.
 type electionFacts struct {
 	collations  map[string]string
 	commitGuard bool

@@ -1,5 +1,7 @@
-// Package preview executes cluster.OpPreview: the master's part in the dry run of a switchover or a demotion. That is
-// not a step, because a dry run must not delay a change of the instance. Start with Previewer.Run.
+// Package preview executes cluster.OpPreview: the master's part in what stolonctl checks before a switchover, a
+// demotion or a restart. That is not a step, because a dry run must not delay a change of the instance.
+//
+// Start with Previewer.Run.
 package preview
 
 import (
