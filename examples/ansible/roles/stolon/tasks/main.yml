@@ -30,6 +30,21 @@
   ansible.builtin.include_tasks: packages.yml
   when: stolon_missing_packages | length > 0 or stolon_has_pgbouncer or stolon_has_node_exporter
 
+- name: Copy the cluster data each day
+  ansible.builtin.copy:
+    src: stolon-clusterdata
+    dest: /etc/cron.daily/
+    mode: "0755"
+  when: stolon_is_database
+
+- name: Copy the cluster data after each change of master
+  ansible.builtin.copy:
+    content: |
+      * * * * * root /etc/cron.daily/stolon-clusterdata --if-moved >/dev/null 2>&1
+    dest: /etc/cron.d/stolon-clusterdata
+    mode: "0644"
+  when: stolon_is_database
+
 - name: Prepare a new member of etcd
   ansible.builtin.include_tasks: etcd_install.yml
   when: stolon_lacks_etcd
