@@ -14,8 +14,8 @@ import (
 // keeperWriters are the keeper's packages that may use any method that changes the instance or files.
 var keeperWriters = []string{"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile"}
 
-// loopWriters has the methods of that kind that a loop beside the steps may use. Before you add one, try to make the work
-// a step. Otherwise add it to the table in doc/internals/architecture.md too.
+// loopWriters has the methods of that kind that a loop beside the steps may use. Before you add one, try to make the
+// work a step. Otherwise add it to the table in doc/internals/architecture.md too.
 var loopWriters = map[string][]string{
 	"internal/keeper/commits":    {"PrepareTestCommit", "TestCommit", "TerminateBackend"},
 	"internal/keeper/slots":      {"AdvanceSlot", "Checkpoint", "CreateSlot", "DropSlot"},

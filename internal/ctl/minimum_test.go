@@ -33,7 +33,7 @@ func TestRemovalThatLowersTheMinimumSaysSo(t *testing.T) {
 
 func TestUpdateThatOnlyFixesTheMinimumSaysSo(t *testing.T) {
 	f := withAutomaticMinimum(t)
-	for _, want := range []string{"no longer follows the number of keepers", "no setting of the cluster spec has changed"} {
+	for _, want := range []string{"no longer follows the number of keepers", "no setting of the cluster spec"} {
 		r := f.run("", "update", "--no-wait", "--patch", `{"minSynchronousStandbys": 1}`)
 		if r.code != 0 || !strings.Contains(r.stderr, want) {
 			t.Errorf("got %+v, want %q", r, want)

@@ -18,6 +18,7 @@ func TestAssess(t *testing.T) {
 	paused := func(in *Input) { in.PauseID = "1" }
 	pauseJustEnded := func(in *Input) { in.State.AckedPauseID = "1" }
 	reset := func(in *Input) { in.Stored.WALReset = state.WALReset{DB: "db1", Position: 100} }
+	abandoned := func(in *Input) { in.State.StartFailures.Abandoned = true }
 	starts := func(f reconcile.StartFailures) edit { return func(in *Input) { in.State.StartFailures = f } }
 
 	for name, tt := range map[string]struct {
@@ -33,7 +34,7 @@ func TestAssess(t *testing.T) {
 		"they did until it stopped":        {[]edit{stopped, commitsAdvance}, Down, false},
 		"one start has failed":             {[]edit{stopped, starts(reconcile.StartFailures{Count: 1})}, Down, false},
 		"two starts have failed":           {[]edit{stopped, starts(reconcile.StartFailures{Count: 2})}, Broken, false},
-		"no start could succeed":           {[]edit{stopped, starts(reconcile.StartFailures{Abandoned: true})}, Broken, false},
+		"no start could succeed":           {[]edit{stopped, abandoned}, Broken, false},
 		"its WAL was reset":                {[]edit{stopped, reset}, Broken, false},
 		"it runs after that":               {[]edit{reset}, Broken, false},
 		"it runs after that, in a pause":   {[]edit{reset, paused}, Down, false},

@@ -1,5 +1,5 @@
-// Package progress records what a keeper's steps are doing, and what they have done: for the heartbeat, the history, the
-// metrics, the readiness endpoint, and the log lines of 0.17. reconcile.Next never depends on it.
+// Package progress records what a keeper's steps are doing, and what they have done: for the heartbeat, the history,
+// the metrics, the readiness endpoint, and the log lines of 0.17. reconcile.Next never depends on it.
 //
 // Start with Progress. Package execute calls the methods that record, and package report those that read.
 package progress

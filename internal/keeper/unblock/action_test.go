@@ -92,7 +92,7 @@ func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
 		{"an unknown wait", waitsFor(""), true},
 		{"a conflict that cancellations don't end", waitsFor(cluster.ReplayConflict), true},
 		{"the disk", waitsFor(cluster.WaitsForDisk), false},
-		{"the CPU, or the disk without a wait event", func(in *reconcile.Input) { in.Observed.Startup.Sleeps = false }, false},
+		{"the CPU, or a disk without a wait event", func(in *reconcile.Input) { in.Observed.Startup.Sleeps = false }, false},
 		{"its I/O advances", func(in *reconcile.Input) { in.Observed.Startup.IO += postgresql.PageSize }, false},
 		{"it only receives signals", func(in *reconcile.Input) { in.Observed.Startup.IO += 128 }, true},
 		{"a pause", waitsFor(cluster.ReplayPaused), false},

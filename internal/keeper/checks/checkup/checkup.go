@@ -1,5 +1,5 @@
-// Package checkup collects cluster.Checkup: the facts about an instance that change seldom. "stolonctl doctor" evaluates
-// most of them. Elections and the proxies read only those in electionFacts.
+// Package checkup collects cluster.Checkup: the facts about an instance that change seldom. "stolonctl doctor"
+// evaluates most of them. Elections and the proxies read only those in electionFacts.
 //
 // Start with Collector.Run. schedule.go decides when, and sizes.go and asides.go have the expensive parts.
 package checkup

@@ -1,5 +1,5 @@
-// Package dataend reads where the WAL of an instance ends that can't be asked. "stolonctl status" needs that to name the
-// keeper for a last resort. Start with Reader.Run.
+// Package dataend reads where the WAL of an instance ends that can't be asked. "stolonctl status" needs that to name
+// the keeper for a last resort. Start with Reader.Run.
 package dataend
 
 import (

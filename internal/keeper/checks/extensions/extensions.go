@@ -17,7 +17,8 @@ import (
 const (
 	pollInterval = 5 * time.Second
 	interval     = time.Minute
-	// pauseFactor is how many times longer than a check the pause after it is at least. A check connects to every database.
+	// pauseFactor is how many times longer than a check the pause after it is at least. A check connects to every
+	// database.
 	pauseFactor = 100
 )
 

@@ -1,5 +1,5 @@
-// Package logins tests the logins of the replication role that a keeper's WAL receiver would make, now or after a change
-// of master. Start with UpstreamTester and StandbyTester.
+// Package logins tests the logins of the replication role that a keeper's WAL receiver would make, now or after a
+// change of master. Start with UpstreamTester and StandbyTester.
 package logins
 
 import (
