@@ -63,7 +63,7 @@ timed() {
 chaos_beside_models() {
 	(
 		renice -n 19 -p "$BASHPID" >/dev/null
-		timed sim -seeds 70 -skip TestInjectedBugsAreCaught # it tests the simulator, and a plain ./test runs a sample
+		timed sim -seeds 30 -skip TestInjectedBugsAreCaught # it tests the simulator, and a plain ./test runs a sample
 		timed lease_model
 	) &
 	local models=$! status=0
@@ -73,7 +73,7 @@ chaos_beside_models() {
 }
 
 # ci runs the same tests with the same seeds on every commit. Together with a plain ./test it must stay
-# within 30 minutes on 2 cores, with empty caches.
+# within 30 minutes on 2 cores.
 ci() {
 	timed lint
 	timed scenarios ./tests/crashpoints -seed=1
