@@ -79,7 +79,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Zone, "zone", "", "name of the data centre, rack or host whose failure affects this machine; "+
 		"synchronous standbys are spread over zones, and elections prefer the master's")
 	fs.IntVar(&c.Priority, "priority", cluster.DefaultPriority,
-		"among keepers with the same data, the one with the highest priority becomes master; 0 means never")
+		"preference as the next master, and so as the synchronous standby; more WAL comes first, and 0 means never")
 
 	fs.BoolVar(&c.SwitchoverOnStop, "switchover-on-stop", false,
 		"before a normal stop, move the master to a standby")

@@ -95,7 +95,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Postmaster = pg.postmaster
 	k.Client = pg.client
 	k.Prober = pg.client
-	k.MissingExtensions = pg.client.MissingExtensions
+	k.Environment = pg.client
 	k.Checkup = pg.client.Checkup
 	k.AsideSize = pg.dataDir.AsideSize
 	k.LastRecord = pg.dataDir.LastRecord

@@ -17,7 +17,7 @@ type Program struct {
 }
 
 // Checkup holds the diagnostics that a keeper collects once a minute. "stolonctl doctor" evaluates
-// them; no decision depends on them, except that an election prefers matching Collations.
+// them; no decision depends on them.
 type Checkup struct {
 	Time time.Time `json:"time"`
 	// Volumes are the file systems that hold the data, its WAL and its tablespaces, in that order. Each heartbeat
@@ -48,7 +48,8 @@ type Checkup struct {
 	ReadOnlyDatabases []string `json:"readOnlyDatabases,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.
 	MD5Passwords int `json:"md5Passwords,omitempty"`
-	// Collations has the versions of the instance's collation libraries, by "libc" and "ICU".
+	// Collations repeats Environment.Collations. During a rolling update, a proxy that doesn't know that field would
+	// otherwise give the updated standbys no clients.
 	Collations map[string]string `json:"collations,omitempty"`
 	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local. For a
 	// subscription only local counts, because the commit guard makes off wait.
@@ -87,20 +88,6 @@ func (c *Checkup) HasCommitGuard() bool { return c != nil && c.CommitGuard }
 // LacksCommitGuard reports whether the instance has responded, and its keeper has found no commit guard or is too old
 // to load one. c may be nil.
 func (c *Checkup) LacksCommitGuard() bool { return c != nil && c.Settings != nil && !c.CommitGuard }
-
-// CollationMismatch describes a collation library whose version differs from the master's, so that it may sort text
-// in another order than the indexes have. It returns "" if none is known. Either Checkup may be nil.
-func (c *Checkup) CollationMismatch(master *Checkup) string {
-	if c == nil || master == nil {
-		return ""
-	}
-	for _, library := range SortedKeys(c.Collations) {
-		if own, masters := c.Collations[library], master.Collations[library]; own != masters && masters != "" {
-			return library + " " + own + " instead of " + masters
-		}
-	}
-	return ""
-}
 
 // RetainingSlot is a replication slot that keeps PostgreSQL from removing WAL.
 type RetainingSlot struct {

@@ -126,6 +126,9 @@ type KeeperStatus struct {
 	// ForceFailLossless restricts ForceFail: a master is replaced only by a standby that has all of its commits. Unknown
 	// to 0.17.
 	ForceFailLossless bool `json:"forceFailLossless,omitempty"`
+	// ForceFailUnsound extends ForceFail: a master is replaced by a standby that GivesWrongResults, if there is no
+	// other. Unknown to 0.17.
+	ForceFailUnsound bool `json:"forceFailUnsound,omitempty"`
 	// Peer is the peer port in the keeper's last heartbeat. It changes with every start of the keeper. It is zero for a
 	// keeper of 0.17, and after a program of 0.17 has written the cluster data.
 	Peer Peer `json:"peer,omitzero"`
@@ -140,7 +143,9 @@ type KeeperStatus struct {
 }
 
 // ClearForceFail removes the mark of "stolonctl failkeeper".
-func (s *KeeperStatus) ClearForceFail() { s.ForceFail, s.ForceFailLossless = false, false }
+func (s *KeeperStatus) ClearForceFail() {
+	s.ForceFail, s.ForceFailLossless, s.ForceFailUnsound = false, false, false
+}
 
 // MayBeMaster reports whether the keeper's flags allow it to run the master.
 func (k *Keeper) MayBeMaster() bool { return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster }
@@ -270,6 +275,8 @@ type DBStatus struct {
 	// CommitsWait reports that the master has not been able to acknowledge commits since clients
 	// were routed to it. 0.17 doesn't know it.
 	CommitsWait bool `json:"commitsWait,omitempty"`
+	// Environment is the last one that the keeper has reported. 0.17 doesn't know it.
+	Environment Environment `json:"environment,omitzero"`
 }
 
 // TimelineHistory is one line of a timeline history file; a DB keeps its last two.

@@ -40,10 +40,3 @@ func ConnectionRequestOf(sw *Switchover, dryRun Operation) ConnectionRequest {
 // RestartRequestID returns the ID of the ConnectionRequest with which the automatic restarts ask the standby's keeper
 // for a login at the master (protocol.md S25). That request exists while the RollingRestart is not zero.
 func RestartRequestID(standby *DB) string { return fmt.Sprint("restart-", standby.Generation) }
-
-// MissingExtensions names the installed extensions whose files a standby's machine lacks. It is informational.
-type MissingExtensions struct {
-	// Request is the ID of the last OpTestConnections that preceded the inspection.
-	Request string   `json:"request,omitempty"`
-	Names   []string `json:"names,omitempty"`
-}

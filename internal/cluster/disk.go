@@ -7,6 +7,9 @@ type Volume struct {
 	Path  string `json:"path"` // the data, WAL, tablespace or log directory on it
 	Free  uint64 `json:"free"` // for ordinary users
 	Total uint64 `json:"total"`
+	// FreeInodes and Inodes are 0 if the file system has no limit on its files.
+	FreeInodes uint64 `json:"freeInodes,omitempty"`
+	Inodes     uint64 `json:"inodes,omitempty"`
 	// HoldsWAL reports that pg_wal is on this file system.
 	HoldsWAL bool `json:"holdsWAL,omitempty"`
 	// Tablespaces has the OIDs of the users' tablespaces on this file system.

@@ -117,8 +117,8 @@ type KeeperInfo struct {
 	SwitchoverProgress *SwitchoverProgress `json:"switchoverProgress,omitempty"`
 	// Connections has the keeper's logins at other DBs as the replication role.
 	Connections ConnectionTests `json:"connections,omitzero"`
-	// MissingExtensions has no names on a primary.
-	MissingExtensions MissingExtensions `json:"missingExtensions,omitzero"`
+	// Environment is nil if the keeper doesn't check its environment.
+	Environment *EnvironmentReport `json:"environment,omitempty"`
 	// UpgradeProgress is the last part of an upgrade that the keeper has done.
 	UpgradeProgress *UpgradeProgress `json:"upgradeProgress,omitempty"`
 	// KeepsOldVersion reports that the keeper has usable data from before an upgrade.
@@ -419,6 +419,8 @@ type ProxyInfo struct {
 	// that wait for one.
 	Clients int `json:"clients,omitempty"`
 	Waiting int `json:"waiting,omitempty"`
+	// Source is the proxy's own IP address in its last connection to an instance, or "". It is informational.
+	Source string `json:"source,omitempty"`
 	// PortClosed reports that the proxy doesn't listen for clients of the master, as before its first check.
 	PortClosed bool `json:"portClosed,omitempty"`
 	// Replicas describes the read-only port; nil if there is none.

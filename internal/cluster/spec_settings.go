@@ -100,3 +100,12 @@ func lowerCaseNames(parameters map[string]string) map[string]string {
 	}
 	return lower
 }
+
+// ApplyDelay returns the recovery_min_apply_delay of pgParameters, or "" if that delays nothing.
+func (s Settings) ApplyDelay() string {
+	// The value may have a unit, and is zero unless it has another digit than 0.
+	if delay := s.PGParameters["recovery_min_apply_delay"]; strings.ContainsAny(delay, "123456789") {
+		return delay
+	}
+	return ""
+}

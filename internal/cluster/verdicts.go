@@ -28,6 +28,9 @@ type Verdicts struct {
 	Candidates []string `json:"candidates,omitempty"`
 	// WhyNoCandidate is set if there is a Master, but no Candidates.
 	WhyNoCandidate string `json:"whyNoCandidate,omitempty"`
+	// LastResort is the UID of the keeper that "stolonctl failkeeper --force" would elect although it GivesWrongResults.
+	// It is set only if there are no Candidates.
+	LastResort string `json:"lastResort,omitempty"`
 	// SuccessorWarning says why clients would not be served after a failover to the first candidate, or is "".
 	SuccessorWarning string `json:"successorWarning,omitempty"`
 	// ConnectionsTested is the ID of the OpTestConnections whose results these verdicts include, or "".

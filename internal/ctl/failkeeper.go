@@ -24,7 +24,8 @@ func newFailKeeperCommand(e *env) *cobra.Command {
 		RunE:              e.withStore(1, func(e *env, args []string) error { return runFailKeeper(e, args, force) }),
 	}
 	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, "no effect: as in 0.17, the command asks for no confirmation")
-	cmd.Flags().BoolVar(&force, "force", false, "replace a working asynchronous master even if that loses commits")
+	cmd.Flags().BoolVar(&force, "force", false, "replace a working asynchronous master even if that loses commits, "+
+		"and any master even if the only successor would give wrong results")
 	cmd.Flags().BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
 	return cmd
 }
@@ -53,17 +54,20 @@ func runFailKeeper(e *env, args []string, force bool) error {
 		return fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
 	}
 	if keeper.UID == "" {
-		return failKeeper(e, uid, !force)
+		return failKeeper(e, uid, !force, force)
 	}
 
 	if s.Status.Verdicts == status.Leaderless {
 		failover = status.Failover{} // the next leader finds the mark, and decides
 	}
+	if force && failover.LastResort != "" {
+		failover = status.Failover{Successor: failover.LastResort}
+	}
 	plan := actionPlan{
 		effect: failKeeperEffect(keeper, failover),
 		prompt: promptNever,
 		apply: func() error {
-			err := failKeeper(e, uid, lossless)
+			err := failKeeper(e, uid, lossless, force)
 			if err != nil || !lossless || failover.Impossible || e.checkLeader() != nil {
 				return err
 			}
@@ -83,11 +87,12 @@ func runFailKeeper(e *env, args []string, force bool) error {
 	return e.runPlan(plan)
 }
 
-// failKeeper marks the keeper as failed. lossless is the mark's ForceFailLossless.
-func failKeeper(e *env, uid string, lossless bool) error {
+// failKeeper marks the keeper as failed. lossless and unsound are the mark's ForceFailLossless and ForceFailUnsound.
+func failKeeper(e *env, uid string, lossless, unsound bool) error {
 	err := e.updateKeeper(uid, event.FailkeeperRequested, func(cd *cluster.ClusterData) error {
 		cd.Keepers[uid].Status.ForceFail = true
 		cd.Keepers[uid].Status.ForceFailLossless = lossless
+		cd.Keepers[uid].Status.ForceFailUnsound = unsound
 		return nil
 	})
 	if err != nil {
@@ -132,6 +137,9 @@ func failKeeperEffect(k status.Keeper, failover status.Failover) string {
 	case k.Role != status.Master:
 		return fmt.Sprintf("Keeper %s has a standby for which no commit waits, so the master's clients notice nothing.",
 			k.UID)
+	case failover.LastResort != "":
+		return fmt.Sprintf("Keeper %s has the master, and nothing will change without --force, because %s.",
+			k.UID, failover.Why)
 	case failover.Impossible:
 		return fmt.Sprintf("Keeper %s has the master, and no keeper can take over, so nothing will change: %s.",
 			k.UID, failover.Why)

@@ -95,7 +95,8 @@ func possibleSuccessors(s live.Snapshot) map[string]*cluster.PostgresState {
 	for uid, db := range s.State.Data.DBs {
 		report := s.State.Keepers[db.Spec.KeeperUID].ReportAbout(db)
 		mayBeMaster := s.State.Data.Keepers[db.Spec.KeeperUID].MayBeMaster()
-		if db.Spec.Role == cluster.RoleStandby && mayBeMaster && report != nil && report.Healthy {
+		mayBeElected := mayBeMaster && db.Soundness(s.State.Data.Master(), nil).Severity() != cluster.GivesWrongResults
+		if db.Spec.Role == cluster.RoleStandby && mayBeElected && report != nil && report.Healthy {
 			reports[uid] = report
 		}
 	}

@@ -58,7 +58,8 @@ func newSwitchoverCommand(e *env) *cobra.Command {
 			"and how long the command then waits for the new master to acknowledge commits")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen, and what would be lost")
 	flags.BoolVar(&o.force, "force", false,
-		"switch over even if the target could not serve clients or has other collations, or a proxy is silent or runs 0.17")
+		"switch over even if the target could not serve all clients or would give wrong results, "+
+			"or a proxy is silent or runs 0.17")
 	flags.BoolVar(&o.discard, discardFlag, false, discardUsage)
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	completeFlag(cmd, "to", keeperNames(e, exceptMaster))

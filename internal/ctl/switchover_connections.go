@@ -46,12 +46,10 @@ func (e *env) testConnections(s live.Snapshot, to string, urgent bool) live.Snap
 			continue
 		}
 		s = next
-		successor = cmp.Or(to, s.Status.Failover.Successor)
-		inspected := urgent || successor == "" || s.State.Keepers[successor].MissingExtensions.Request == op.ID
-		if inspected && s.State.Sentinels[s.Leader].Verdicts.ConnectionsTested == op.ID {
+		if s.State.Sentinels[s.Leader].Verdicts.ConnectionsTested == op.ID {
 			return s
 		}
 	}
-	e.warnf("the tests of the next master's connections and extensions have not ended within %s", timeout)
+	e.warnf("the tests of the next master's connections and databases have not ended within %s", timeout)
 	return s
 }

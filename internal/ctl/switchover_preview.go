@@ -61,7 +61,7 @@ func (e *env) announceMove(move masterMove, willPrompt bool) error {
 		e.announce(describeLosses(nil, cluster.KeeperInfo{}, nil)) // the command's next request reports the cause
 		return nil
 	}
-	successor := cmp.Or(move.successor, s.Status.Failover.Successor)
+	successor := cmp.Or(move.successor, s.Status.Failover.Successor, s.Status.Failover.LastResort)
 	timeout := previewTimeout
 	if move.urgent && !e.dryRun && !willPrompt {
 		timeout = urgentPreviewTimeout
@@ -81,7 +81,7 @@ func (e *env) announceMove(move masterMove, willPrompt bool) error {
 		}
 		e.warnf("%s", cluster.Printable(p.String()))
 	}
-	for _, p := range status.CollationProblems(s.State.Keepers, s.Status.Master, successor) {
+	for _, p := range status.SoundnessProblems(s.State.Data, s.State.Keepers, successor) {
 		e.warnf("%s", cluster.Printable(p.String()))
 	}
 	return nil

@@ -65,7 +65,7 @@ func (o *waitOptions) run(e *env, _ []string) error {
 
 		// The wait for a successor is limited, because a standby that lags or can't be synchronous may never be one.
 		failInterval := s.State.Data.Cluster.Spec.Settings().FailInterval.Duration
-		if !lacksSuccessor(s.Status) || time.Since(settledSince) >= failInterval {
+		if !lacksSuccessor(s.Status) || s.Status.Failover.LastResort != "" || time.Since(settledSince) >= failInterval {
 			break
 		}
 	}

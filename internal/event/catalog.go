@@ -68,6 +68,16 @@ func AdoptCommand(keeperUID string) string {
 	return Event{Keeper: keeperUID}.expand(adoptCommand)
 }
 
+// ForceFailover returns the action that replaces the master by a standby that would give wrong results. repair says
+// what must follow.
+func ForceFailover(master, successor, repair string) Action {
+	return Action{
+		Do:         "make " + successor + " the master nevertheless (afterwards, " + repair + " before clients write)",
+		Command:    "stolonctl failkeeper --force " + master,
+		LastResort: true,
+	}
+}
+
 var definitions = indexByCode(Catalog())
 
 // Catalog returns all definitions. The caller must not modify the slices in them.

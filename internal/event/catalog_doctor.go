@@ -225,22 +225,18 @@ var doctorProblems = []Definition{
 	},
 	{
 		Name: "ExtensionMissing", Code: "extension-missing", Class: ClassProblem, Severity: Warning,
-		Text: "a standby lacks the files of an installed extension",
+		Text: "the master lacks the files of an installed extension",
 		Message: "Keeper {keeper} lacks files of these installed extensions: {extensions}. " +
-			"Once it is the master, statements that need those files fail.",
+			"Statements that need those files fail.",
 		Params: []string{"keeper", "extensions"},
 		Remedy: []Action{{Do: "install the same packages of extensions on all keepers"}},
 	},
 	{
-		Name: "CollationMismatch", Code: "collation-mismatch", Class: ClassProblem, Severity: Warning,
-		Text: "a standby has another version of libc or ICU than the master",
-		Message: "Keeper {keeper} has other collations than the master ({versions}), and may sort text differently. " +
-			"Its indexes on text may then miss rows and, once it is the master, accept duplicate keys.",
-		Params: []string{"keeper", "versions"},
-		Remedy: []Action{
-			{Do: "install the same version of the operating system on all keepers"},
-			{Do: "if this is an upgrade, run REINDEX in each database as soon as an upgraded keeper is the master"},
-		},
+		Name: "SuccessorIsDelayed", Code: "successor-delayed", Class: ClassProblem, Severity: Warning,
+		Text: "recovery_min_apply_delay delays the standby that would take over",
+		Message: "recovery_min_apply_delay is {delay} on every standby. So {keeper} must replay the WAL of that time " +
+			"before it can take over, and a switchover is refused.",
+		Params: []string{"delay", "keeper"},
 	},
 	{
 		Name: "ReadOnlyDatabase", Code: "read-only-database", Class: ClassProblem, Severity: Warning,

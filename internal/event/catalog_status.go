@@ -39,6 +39,51 @@ var statusProblems = []Definition{
 		Text: "a standby receives no WAL from the master",
 	},
 	{
+		Name: "CollationMismatch", Code: "collation-mismatch", Class: ClassProblem, Severity: Warning,
+		Text: "a standby has another version of libc or ICU than the master, and the data uses that library",
+		Message: "Keeper {keeper} {defects}. Its indexes on text may miss rows and accept duplicate keys, " +
+			"so it gets no readers, and only --force makes it the master.",
+		Params: []string{"keeper", "defects"},
+		Remedy: []Action{{Do: "install the same release of the operating system on all keepers"}},
+	},
+	{
+		Name: "ParameterMismatch", Code: "parameter-mismatch", Class: ClassProblem, Severity: Warning,
+		Text:    "a standby lacks a time zone or a locale that the master uses as the value of a parameter",
+		Message: "Keeper {keeper} {defects}. So it gets no readers, and only --force makes it the master.",
+		Params:  []string{"keeper", "defects"},
+		Remedy: []Action{
+			{Do: "install the time zone or the locale there, and restart that keeper; or use a value that all machines have"},
+		},
+	},
+	{
+		Name: "StandbyCannotServe", Code: "standby-cannot-serve", Class: ClassProblem, Severity: Warning,
+		Text:    "a login, a database, a locale or an extension works on the master, and not on a standby",
+		Message: "Keeper {keeper} {defects}. A failover takes it last, and a switchover needs --force.",
+		Params:  []string{"keeper", "defects"},
+		Remedy:  []Action{{Do: "install the same packages and locales there as on the master"}},
+	},
+	{
+		Name: "MasterCannotServe", Code: "master-cannot-serve", Class: ClassProblem, Severity: Critical,
+		Text:    "a database, a locale or a role's library doesn't work on the master",
+		Message: "The master on keeper {keeper} doesn't serve all clients: {failure}.",
+		Params:  []string{"keeper", "failure"},
+	},
+	{
+		Name: "ProxyExcluded", Code: "proxy-excluded", Class: ClassProblem, Severity: Warning,
+		Text: "pgHBA admits the addresses of other proxies, and not this one's",
+		Message: "Proxy {proxy} connects from {address}. pgHBA doesn't admit user {user} to database {database} from " +
+			"there, although it does through other proxies.",
+		Params: []string{"proxy", "address", "user", "database"},
+		Remedy: []Action{{Do: "add that address to pgHBA", Command: "stolonctl edit"}},
+	},
+	{
+		Name: "InodesRunOut", Code: "inodes-run-out", Class: ClassProblem, Severity: Warning,
+		Text: "a volume has less than 5 % of its inodes left",
+		Message: "The disk of keeper {keeper} at {path} has {free} of {total} inodes left. Without them PostgreSQL can " +
+			"create no table and no WAL file, however much space is free.",
+		Params: []string{"keeper", "path", "free", "total"},
+	},
+	{
 		Name: "CertificateExpires", Code: "certificate-expires", Class: ClassProblem, Severity: Warning,
 		Text:    "a certificate has less than 30 days and a fifth of its lifetime left; critical once it has expired",
 		Message: "The certificate in {source} of {processes} {expiry}. Whoever verifies it rejects it from then on.",

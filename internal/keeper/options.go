@@ -15,6 +15,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
+	"stolon/internal/keeper/checks/environment"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
@@ -73,8 +74,8 @@ type Options struct {
 	Backlog archive.Backlog
 	// Checkup collects the facts for "stolonctl doctor", including the size of the data if size is true. It may be nil.
 	Checkup func(ctx context.Context, size bool) (cluster.Checkup, error)
-	// MissingExtensions names the installed extensions whose files this machine lacks. It may be nil.
-	MissingExtensions func(ctx context.Context) ([]string, error)
+	// Environment tests what the data needs of this machine. It may be nil.
+	Environment environment.Client
 	// AsideSize returns the size of a directory that was set aside. It must be set if Checkup is.
 	AsideSize func(ctx context.Context, name string) (uint64, error)
 	// LastRecord is datadir.Reader.LastRecord. It may be nil.

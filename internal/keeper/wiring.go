@@ -12,7 +12,7 @@ import (
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/checks/checkup"
 	"stolon/internal/keeper/checks/dataend"
-	"stolon/internal/keeper/checks/extensions"
+	"stolon/internal/keeper/checks/environment"
 	"stolon/internal/keeper/checks/logins"
 	"stolon/internal/keeper/checks/preview"
 	"stolon/internal/keeper/checks/unlogged"
@@ -101,7 +101,7 @@ func (k *Keeper) build() error {
 	// These only read, and no step depends on them.
 	w.addCheckup()
 	w.addDataEnd()
-	w.addExtensions()
+	w.addEnvironment()
 	w.addLogins()
 	w.addPreviews()
 	w.addUnlogged()
@@ -310,16 +310,20 @@ func (w *wiring) addDataEnd() {
 	w.run(w.opts.LastRecord != nil, reader.Run)
 }
 
-func (w *wiring) addExtensions() {
-	checker := extensions.New(extensions.Options{
-		Transitions:       w.transitions,
-		Snapshots:         w.snapshots,
-		MissingExtensions: w.opts.MissingExtensions,
-		Changed:           w.statusChanged,
+func (w *wiring) addEnvironment() {
+	w.sources.Environment = func() *cluster.EnvironmentReport { return nil }
+	if w.opts.Environment == nil {
+		return
+	}
+
+	checker := environment.New(environment.Options{
+		Transitions: w.transitions, Snapshots: w.snapshots, Client: w.opts.Environment, Changed: w.statusChanged,
 	})
-	w.reader.OnOperation(checker.OnOperation)
-	w.sources.MissingExtensions = checker.Latest
-	w.run(w.opts.MissingExtensions != nil, checker.Run)
+	w.monitor.OnSample(checker.Wake)
+	w.reader.OnOperation(checker.Wake)
+	w.reader.OnUpdate(checker.OnUpdate)
+	w.sources.Environment = checker.Latest
+	w.run(true, checker.Run)
 }
 
 func (w *wiring) addLogins() {

@@ -31,7 +31,8 @@ type masterDialer struct {
 	log        *zap.Logger
 
 	logOnce  sync.Once
-	verifier atomic.Pointer[verifier] // nil if there is no master, or if its keeper runs 0.17
+	verifier atomic.Pointer[verifier]    // nil if there is no master, or if its keeper runs 0.17
+	source   atomic.Pointer[net.TCPAddr] // the local address of the last connection
 }
 
 // expect makes DialForClient verify that connections to the master's address reach that master, which is a DB of cd.
@@ -77,6 +78,14 @@ func (d *masterDialer) DialForClient(ctx context.Context, address string) (net.C
 	return conn, nil
 }
 
+// Source returns cluster.ProxyInfo.Source.
+func (d *masterDialer) Source() string {
+	if local := d.source.Load(); local != nil {
+		return local.IP.String()
+	}
+	return ""
+}
+
 // Dial connects to a server. It returns errOwnAddress if the address is that of this proxy.
 func (d *masterDialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := d.dial(ctx, address)
@@ -87,6 +96,9 @@ func (d *masterDialer) Dial(ctx context.Context, address string) (net.Conn, erro
 		_ = conn.Close()
 		d.logOnce.Do(func() { d.log.Error("clients can't be forwarded: " + errOwnAddress.Error()) })
 		return nil, errOwnAddress
+	}
+	if local, isTCP := conn.LocalAddr().(*net.TCPAddr); isTCP {
+		d.source.Store(local)
 	}
 	return conn, nil
 }

@@ -20,17 +20,19 @@ type infoSource struct {
 	lastProbe func() (cluster.Probe, mono.Time)
 	progress  func() (progress cluster.ProxyProgress, drains bool)
 	tests     func() cluster.ConnectionTests
+	source    func() string
 }
 
-func newInfoSource(o Options, prober *prober, switchovers *switchoverWatcher, tester *standbyProber) infoSource {
+func newInfoSource(o Options, p *Proxy) infoSource {
 	s := infoSource{
 		program:      o.Program,
 		dependencies: o.Dependencies,
 		newUID:       o.NewUID,
 		clock:        o.Clock,
-		lastProbe:    prober.latest,
-		progress:     switchovers.status,
-		tests:        tester.latest,
+		lastProbe:    p.prober.latest,
+		progress:     p.switchovers.status,
+		tests:        p.standbyProber.latest,
+		source:       p.dialer.Source,
 	}
 	if o.Hooks.Pause != nil {
 		s.hookTimeout = o.Hooks.Timeout
@@ -47,6 +49,7 @@ func (s infoSource) newInfo() cluster.ProxyInfo {
 		Dependencies: s.dependencies.Current(),
 		Published:    cluster.Published(time.Now()),
 		HookTimeout:  s.hookTimeout,
+		Source:       s.source(),
 	}
 	info.SwitchoverProgress, info.Drains = s.progress()
 	if info.Drains { // otherwise it would miss the request of a switchover

@@ -103,7 +103,7 @@ func New(o Options) (*Proxy, error) {
 	}
 	p.checker = &checker{
 		router: p.router, schedule: checks, stats: stats, store: o.Store, publisher: newPublisher(o.Store),
-		info: newInfoSource(o, p.prober, p.switchovers, p.standbyProber), uid: o.UID, storeTimeout: o.StoreTimeout,
+		info: newInfoSource(o, p), uid: o.UID, storeTimeout: o.StoreTimeout,
 		serviceEnd: serviceEnd, health: o.Health, clock: o.Clock, log: o.Log,
 	}
 

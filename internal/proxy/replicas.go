@@ -57,15 +57,6 @@ func withLastInfos(
 		}
 	}
 	maps.Copy(infos, current)
-
-	// While the master is down, a new process of its keeper doesn't know the collations that have sorted the indexes.
-	if cd != nil && cd.Master() != nil {
-		uid := cd.Master().Spec.KeeperUID
-		if info, exists := infos[uid]; exists && !routing.HasCollations(info.Checkup) {
-			info.Checkup = previous[uid].Checkup
-			infos[uid] = info
-		}
-	}
 	return infos
 }
 
@@ -101,7 +92,7 @@ func (s *standbySelector) apply(cd *cluster.ClusterData) {
 
 // recordClosed logs and counts the sessions that a standby has lost.
 func (s *standbySelector) recordClosed(standby routing.Standby, sessions int) {
-	why := "the standby has failed, was promoted or removed, or has other collations than the master"
+	why := "the standby has failed, was promoted or removed, or would give wrong results"
 	if standby.Lag > s.opts.MaxLag {
 		why = "the standby lags by more than --replica-max-lag, and is paused, disconnected or has failed"
 	}

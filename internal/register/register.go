@@ -89,6 +89,8 @@ func (o Options) Desired(cd *cluster.ClusterData) ([]Service, error) {
 		tags, master := o.StandbyTags, uid == cd.Cluster.Status.Master
 		if master {
 			tags = o.MasterTags
+		} else if cd.Master() != nil && db.Soundness(cd.Master(), nil).Severity() >= cluster.ServesNobody {
+			continue
 		}
 		s, err := NewService(o.ClusterName, db, tags, master)
 		switch {

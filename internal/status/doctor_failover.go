@@ -34,6 +34,9 @@ func checkSuccessor(f Facts) []event.Problem {
 	if f.Status.Verdicts == Leaderless || f.Status.Verdicts == Unpublishable { // another keeper would not help
 		return []event.Problem{p}
 	}
+	if failover.LastResort != "" { // the problem of that standby has the remedy
+		return []event.Problem{p}
+	}
 	const add = "repair a standby, or add a keeper on another machine; it can take over once it streams from the master"
 	return []event.Problem{p.With(event.Action{Do: add})}
 }
@@ -69,6 +72,17 @@ func checkDataLoss(f Facts) []event.Problem {
 	return []event.Problem{event.Asynchronous.Problem()}
 }
 
+// checkApplyDelay reports that the successor delays its replay.
+func checkApplyDelay(f Facts) []event.Problem {
+	failover, delay := f.Status.Failover, f.settings().ApplyDelay()
+	if delay == "" || failover.Successor == "" {
+		return nil
+	}
+	remove := setParameter(f.Data.Cluster.Spec, "remove it, and keep a delayed copy as a standby cluster instead",
+		"recovery_min_apply_delay", "")
+	return []event.Problem{event.SuccessorIsDelayed.Problem(delay, failover.Successor).With(remove)}
+}
+
 // checkFailoverZone reports that all candidates are known to be in other zones than the master.
 func checkFailoverZone(f Facts) []event.Problem {
 	zone, candidates := f.Status.Keeper(f.Status.Master).Zone, f.Status.Failover.Candidates
@@ -91,8 +105,7 @@ func checkStandbysAsMasters(f Facts) []event.Problem {
 	return problems
 }
 
-// SuccessorProblems returns what the keepers report would fail if the keeper successor took over: their logins at its
-// DB, and its extensions.
+// SuccessorProblems returns what the keepers report about their logins at the DB of the keeper successor.
 func SuccessorProblems(cd *cluster.ClusterData, infos map[string]cluster.KeeperInfo, successor string) []event.Problem {
 	db := cd.DBOf(successor)
 	if db == nil {
@@ -104,9 +117,6 @@ func SuccessorProblems(cd *cluster.ClusterData, infos map[string]cluster.KeeperI
 		if failure := infos[uid].Connections[db.UID].Error; failure != "" {
 			problems = append(problems, event.StandbyUnreachable.Problem(uid, successor, failure))
 		}
-	}
-	if names := infos[successor].MissingExtensions.Names; len(names) > 0 {
-		problems = append(problems, event.ExtensionMissing.Problem(successor, commaList(names)))
 	}
 	return problems
 }

@@ -152,23 +152,6 @@ func checkRemoteApply(f Facts) []event.Problem {
 	return problems
 }
 
-// checkCollations finds standbys that may sort text in another order than the master.
-func checkCollations(f Facts) []event.Problem {
-	return CollationProblems(f.Keepers, f.Status.Master, cluster.SortedKeys(f.Keepers)...)
-}
-
-// CollationProblems returns a problem for each of the keepers whose collation libraries have other versions than those
-// of the keeper master.
-func CollationProblems(infos map[string]cluster.KeeperInfo, master string, keepers ...string) []event.Problem {
-	var problems []event.Problem
-	for _, uid := range keepers {
-		if mismatch := infos[uid].Checkup.CollationMismatch(infos[master].Checkup); mismatch != "" {
-			problems = append(problems, event.CollationMismatch.Problem(uid, mismatch))
-		}
-	}
-	return problems
-}
-
 // checkReadOnlyDatabases finds databases in which clients can't write by default.
 func checkReadOnlyDatabases(f Facts) []event.Problem {
 	return problemOfAll(event.ReadOnlyDatabase, f.checkup(f.Status.Master).ReadOnlyDatabases)

@@ -315,11 +315,18 @@ func TestFindings(t *testing.T) {
 			f.set("keeper0", "wal_log_hints", "on")
 			f.set("keeper0", "data_checksums", "off")
 		}, event.Note, "no-data-checksums", "(keeper0)"},
-		{"other collations", func(f *facts) {
-			f.Keepers["keeper0"].Checkup.Collations = map[string]string{"ICU": "153.120", "libc": "2.36"}
-			f.Keepers["keeper1"].Checkup.Collations = map[string]string{"libc": "2.41"}
-			f.Keepers["keeper2"].Checkup.Collations = map[string]string{"libc": "2.36"}
-		}, event.Warning, "collation-mismatch", "keeper1 has other collations than the master (libc 2.41 instead of 2.36)"},
+		{"the master lacks an extension", func(f *facts) {
+			f.Data.Cluster.Status.Master = "db0"
+			findings := []cluster.Finding{
+				{Kind: cluster.SubjectExtension, Name: "postgis", Database: "shop", Error: "the control file is missing"},
+			}
+			info := f.Keepers["keeper0"]
+			info.Environment = &cluster.EnvironmentReport{Checked: &cluster.Environment{Findings: findings}}
+			f.Keepers["keeper0"] = info
+		}, event.Warning, "extension-missing", "keeper0 lacks files of these installed extensions: postgis."},
+		{"a delayed successor", func(f *facts) {
+			f.Data.Cluster.Spec.PGParameters = map[string]string{"recovery_min_apply_delay": "1h"}
+		}, event.Warning, "successor-delayed", "recovery_min_apply_delay is 1h"},
 		{"a password as MD5", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.MD5Passwords = 1
 		}, event.Note, "md5-passwords", "The password of 1 role is"},

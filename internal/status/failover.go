@@ -16,6 +16,9 @@ type Failover struct {
 	// keeper could.
 	Impossible bool   `json:"impossible,omitempty"`
 	Why        string `json:"reason,omitempty"` // why there is no Successor
+	// LastResort is the UID of the keeper that would give wrong results, and that "stolonctl failkeeper --force" would
+	// elect nevertheless. It is set only if a failover is Impossible.
+	LastResort string `json:"lastResort,omitempty"`
 	// Joining has the UIDs of the keepers that will be candidates once their standbys are in sync. It is set only if a
 	// failover is Impossible.
 	Joining []string `json:"joining,omitempty"`
@@ -65,6 +68,7 @@ func (b *builder) failover() Failover {
 	case verdicts == Current:
 		f.Why = b.verdicts.WhyNoCandidate
 		f.Joining = b.joiningSuccessors()
+		f.LastResort = b.verdicts.LastResort
 	}
 
 	f.Impossible = true
@@ -76,7 +80,7 @@ func (b *builder) failover() Failover {
 func (b *builder) joiningSuccessors() (uids []string) {
 	for _, k := range b.status.Keepers {
 		streams := k.State == Streaming || k.State == CatchingUp || k.State == Replaying
-		if k.Role != Standby || k.Priority == 0 || !streams {
+		if k.Role != Standby || k.Priority == 0 || !streams || b.soundness(k.UID).Severity() == cluster.GivesWrongResults {
 			continue
 		}
 		if sync := b.syncOf(b.Data.DBOf(k.UID)); sync == Potential || sync == Awaited {
@@ -90,7 +94,9 @@ func (b *builder) joiningSuccessors() (uids []string) {
 func (b *builder) describeVerdict(f Failover) string {
 	master, _ := b.status.masterKeeper()
 	isKept := f.KeptWithoutKeeper && b.verdicts.Outage == cluster.NoOutage
-	switch {
+	switch soundness := b.soundness(f.Successor); {
+	case soundness.Severity() != cluster.Sound && f.Cause == "":
+		return fmt.Sprintf("If the master fails, the best candidate is %s, which %s.", f.Successor, soundness)
 	case isKept && b.status.StandbyCluster:
 		return fmt.Sprintf("The master is kept while it serves clients. If it stops, %s takes over.", f.Successor)
 	case isKept:
@@ -121,6 +127,9 @@ func (b *builder) describeFailover(f Failover) string {
 
 	if f.Warning != "" {
 		text += " However, " + f.Warning + "."
+	}
+	if delay := b.settings.ApplyDelay(); delay != "" {
+		text += fmt.Sprintf(" It must first replay the WAL of the last %s (recovery_min_apply_delay).", delay)
 	}
 	if risk := b.describeRejoinRisk(); risk != "" {
 		text += " " + risk

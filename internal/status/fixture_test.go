@@ -329,3 +329,9 @@ func (s *fixture) slowDownStandbys() {
 	slow := cluster.Latency{Mean: 300 * time.Millisecond, Lasting: 90 * time.Millisecond, Best: time.Millisecond}
 	s.postgres("keeper0").Latencies = map[string]cluster.Latency{"db1": slow, "db2": slow}
 }
+
+func (s *fixture) setEnvironment(keeper string, environment cluster.Environment) {
+	info := s.Keepers[keeper]
+	info.Environment = &cluster.EnvironmentReport{Checked: &environment}
+	s.Keepers[keeper] = info
+}

@@ -28,6 +28,22 @@ func diskProblems(b *builder) []event.Problem {
 	return problems
 }
 
+// minFreeInodes is the percentage of a volume's inodes below which that is a problem.
+const minFreeInodes = 5
+
+// lackOfInodes reports the keeper's volumes on which PostgreSQL will soon be unable to create files.
+func lackOfInodes(b *builder, k Keeper) (problems []event.Problem) {
+	for _, v := range valueOrZero(b.Keepers[k.UID].Checkup).Volumes {
+		if float64(v.FreeInodes) < float64(v.Inodes)*minFreeInodes/100 {
+			find := event.Action{
+				Do: "see where the files are on its machine", Command: "du -x --inodes --max-depth=2 " + shellWord(v.Path),
+			}
+			problems = append(problems, event.InodesRunOut.Problem(k.UID, v.Path, v.FreeInodes, v.Inodes).With(find))
+		}
+	}
+	return problems
+}
+
 // failedDisk returns the problem of a disk whose writes fail or hang. For the master, the remedy is a failover, because
 // a switchover needs a clean shutdown.
 func failedDisk(b *builder, keeper, path, symptom string) event.Problem {

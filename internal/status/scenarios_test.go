@@ -1,6 +1,7 @@
 package status_test
 
 import (
+	"fmt"
 	"time"
 
 	"stolon/internal/cluster"
@@ -39,6 +40,34 @@ var scenarios = []struct {
 	{"master_rejects_logins", status.Down, func(s *fixture) {
 		s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFails, Error: `could not access file "absent"`}
 		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageLoginsFail, true
+	}},
+	{"standby_cannot_serve", status.Healthy, func(s *fixture) {
+		shop := cluster.Subject{Kind: cluster.SubjectDatabase, Database: "shop"}
+		s.setEnvironment("keeper0", cluster.Environment{Findings: []cluster.Finding{{Subject: shop, Works: true}}})
+		s.setEnvironment("keeper1", cluster.Environment{
+			Findings: []cluster.Finding{{Subject: shop, Error: "database locale is incompatible with operating system"}},
+		})
+	}},
+	{"standbys_with_other_collations", status.Healthy, func(s *fixture) {
+		for uid, version := range map[string]string{"keeper0": "2.36", "keeper1": "2.41", "keeper2": "2.41"} {
+			s.setEnvironment(uid, cluster.Environment{
+				Collations: map[string]string{"libc": version}, CollationsInUse: map[string]string{"libc": "shop"},
+			})
+		}
+		s.verdicts.Candidates, s.verdicts.LastResort = nil, "keeper1"
+		s.verdicts.WhyNoCandidate = "keeper keeper1 would give wrong results"
+	}},
+	{"few_inodes_and_an_excluded_proxy", status.Impaired, func(s *fixture) {
+		info := s.Keepers["keeper1"]
+		info.Checkup = &cluster.Checkup{Volumes: []cluster.Volume{{Path: "/var/lib/stolon", FreeInodes: 812, Inodes: 65536}}}
+		s.Keepers["keeper1"] = info
+
+		s.Data.Cluster.Spec.PGHBA = []string{"hostssl shop app 10.0.0.1/32 scram-sha-256"}
+		for i, uid := range cluster.SortedKeys(s.Proxies) {
+			proxy := s.Proxies[uid]
+			proxy.Source = fmt.Sprint("10.0.0.", i+1)
+			s.Proxies[uid] = proxy
+		}
 	}},
 	{"switchover_prepares", status.Healthy, func(s *fixture) {
 		s.Switchover = &cluster.Switchover{Master: "db0", Target: "db1", Phase: cluster.Preparing}

@@ -256,7 +256,11 @@ func describeService(st Status, master Keeper, cause cluster.Cause) string {
 func impairs(p event.Problem) bool {
 	// A slot's consumer is no part of the cluster. Scripts that wait for the cluster's health must not depend on it.
 	concernsConsumer := p.Code == event.SlotLost || p.Code == event.SlotNotSynced || p.Code == event.SlotWithoutFailover
-	if p.Severity == event.Note || p.Code == event.NoCommitGuard || concernsConsumer {
+	// An upgrade of the operating system leads through such differences, and waits for the cluster after each machine.
+	concernsSuccessor := p.Code == event.CollationMismatch || p.Code == event.ParameterMismatch ||
+		p.Code == event.StandbyCannotServe
+	isInferred := p.Code == event.ProxyExcluded // from addresses that a NAT may change
+	if p.Severity == event.Note || p.Code == event.NoCommitGuard || concernsConsumer || concernsSuccessor || isInferred {
 		return false
 	}
 	return p.Code != event.CertificateExpires || p.Severity == event.Critical

@@ -105,6 +105,8 @@ store_scenarios=(
 version_scenarios=(
 	# The proof of a list of synchronous standbys relies on wait events.
 	TestStandbyIsNotInSyncWhileTheCheckpointerIsSuspended
+	# The catalogs of collations changed in 15, 16 and 17.
+	TestUnsoundStandbyIsAvoided
 	# Backups omit the content of pg_serial.
 	TestBackupStartsWithoutStolon
 	# COPY leaves unused pages since 16.

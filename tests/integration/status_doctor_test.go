@@ -86,8 +86,9 @@ func TestCheckup(t *testing.T) {
 		c.MD5Passwords != 1 {
 		t.Errorf("found %+v, %v", c, err)
 	}
-	if icu := n.query("select collversion from pg_collation where collname = 'und-x-icu'"); c.Collations["ICU"] != icu {
-		t.Errorf("collations = %v, want ICU %s", c.Collations, icu)
+	server, err := n.client.CheckServer(short(t))
+	if icu := n.query("select collversion from pg_collation where collname = 'und-x-icu'"); server.Collations["ICU"] != icu {
+		t.Errorf("collations = %v, %v, want ICU %s", server.Collations, err, icu)
 	}
 	for name := range strings.FieldsSeq(n.query("select string_agg(name, " +
 		"' ') from pg_settings where context = 'postmaster'")) {

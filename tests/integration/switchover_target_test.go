@@ -110,22 +110,3 @@ func TestPlannedWorkTestsTheLoginAtTheMaster(t *testing.T) {
 	w.Stop()
 	w.WantAll(t, c.Proxies[0].SQL())
 }
-
-// The keepers of a test share their files, so the catalog is made to name files that none has.
-func TestMissingExtensionsAreNamed(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
-	master, standbys := c.Roles()
-	master.SQL().Query("create database shop")
-	master.SQL().With("dbname=shop").Query(`create extension citext; create extension hstore; create extension ltree;
-		update pg_extension set extname = 'absent' where extname = 'citext';
-		update pg_proc set probin = '$libdir/absent' where proname = 'hstore_in'`)
-	c.AwaitCaughtUp(waitTimeout, master, standbys...)
-	c.Ctl("wait")
-
-	const want = "installed extensions: absent, hstore."
-	c.WantCtl(0, want, "switchover", "--dry-run")
-	if got := fmt.Sprint(c.Problems("doctor")); !strings.Contains(got, want) {
-		t.Errorf("doctor finds %s, want %q", got, want)
-	}
-}

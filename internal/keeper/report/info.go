@@ -9,6 +9,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/assess"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/slots"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -20,7 +21,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	masterPosition := r.opts.MasterWatch.MasterPosition() // read first, so that it is no newer than the sample
 	s, activity := r.opts.Snapshots.Load(), r.opts.Progress.Activity.Latest()
 	in, watch := s.Input(r.opts.Clock()), r.opts.MasterWatch.Status()
-	listing := r.opts.Slots()
+	listing, environment := r.opts.Slots(), r.opts.Environment()
 	canBeMaster, canBeSync := r.opts.Identity.CanBeMaster, r.opts.Identity.CanBeSynchronousReplica
 
 	info = cluster.KeeperInfo{
@@ -64,7 +65,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		SourceFault:   r.stepFailure(s).Source,
 		Problems:      r.problems(s),
 		Events:        r.opts.Progress.History.Latest(),
-		Checkup:       r.currentCheckup(s),
+		Checkup:       r.currentCheckup(s, listing, environment),
 		SyncedSlots:   listing.Synced(),
 		FailoverSlots: listing.Failover(s.Cluster.Settings()),
 		LogicalSlots:  listing.Logical,
@@ -72,8 +73,8 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		DegradedDisks: r.opts.Disks.Degraded(s.ServesWrites()),
 		Archive:       r.opts.Archive(),
 
-		Connections:       r.opts.Connections(),
-		MissingExtensions: r.opts.MissingExtensions(),
+		Connections: r.opts.Connections(),
+		Environment: environment,
 
 		KeepsOldVersion: s.Instance.KeepsOldVersion,
 	}
@@ -131,8 +132,10 @@ func (r *Reporter) results(s snapshot.Snapshot) cluster.Results {
 	return results.For(s.Cluster.Requests.Operations)
 }
 
-// currentCheckup returns the latest checkup with the current volumes and slots, or nil before the first.
-func (r *Reporter) currentCheckup(s snapshot.Snapshot) *cluster.Checkup {
+// currentCheckup returns the latest checkup with the current volumes, slots and collations, or nil before the first.
+func (r *Reporter) currentCheckup(
+	s snapshot.Snapshot, listing slots.Listing, environment *cluster.EnvironmentReport,
+) *cluster.Checkup {
 	latest := r.opts.Checkup()
 	if latest == nil {
 		return nil
@@ -141,7 +144,10 @@ func (r *Reporter) currentCheckup(s snapshot.Snapshot) *cluster.Checkup {
 	checkup := *latest
 	checkup.Volumes = r.opts.Disks.Volumes()
 	if s.Instance.Queried {
-		checkup.RetainingSlots = r.opts.Slots().Retaining(cluster.WALVolume(checkup.Volumes))
+		checkup.RetainingSlots = listing.Retaining(cluster.WALVolume(checkup.Volumes))
+	}
+	if environment != nil && environment.Checked != nil {
+		checkup.Collations = environment.Checked.Collations
 	}
 	return &checkup
 }

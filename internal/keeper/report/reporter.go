@@ -56,12 +56,12 @@ type Sources struct {
 	ServingProxies func() []string
 	ServiceEnd     func() cluster.ServiceEnd
 
-	Checkup           func() *cluster.Checkup
-	MissingExtensions func() cluster.MissingExtensions
-	DataEnd           func(snapshot.Snapshot, mono.Time) *cluster.DataEnd
-	UpstreamLogin     func() logins.UpstreamErrors
-	Connections       func() cluster.ConnectionTests
-	Previews          func() cluster.Results
+	Checkup       func() *cluster.Checkup
+	Environment   func() *cluster.EnvironmentReport
+	DataEnd       func(snapshot.Snapshot, mono.Time) *cluster.DataEnd
+	UpstreamLogin func() logins.UpstreamErrors
+	Connections   func() cluster.ConnectionTests
+	Previews      func() cluster.Results
 }
 
 // Options configures a Reporter. keeper.Options describes the fields that it has too.

@@ -23,21 +23,6 @@ const sizesQuery = `select
 		where spcname not in ('pg_default', 'pg_global')),
 	(select coalesce(sum(size), 0) from pg_ls_waldir())::bigint`
 
-// collationsQuery returns Checkup.Collations. All collations of a library have its version, except C and its variants.
-// The format's argument is a query for the collations of the databases, which need not be in pg_collation.
-const collationsQuery = `
-	select json_strip_nulls(json_build_object(
-		'ICU', (select min(pg_collation_actual_version(oid)) from pg_collation where collname = 'und-x-icu'),
-		'libc', coalesce((select pg_collation_actual_version(oid) from pg_collation
-			where collprovider = 'c' and collcollate !~* '^(C|POSIX)($|[.])' limit 1), %s)))`
-
-// databaseCollationQuery is the argument of collationsQuery from the major version databaseCollationVersions on.
-const (
-	databaseCollationQuery = `
-		(select min(pg_database_collation_actual_version(oid)) from pg_database where datlocprovider = 'c')`
-	databaseCollationVersions = 15
-)
-
 // commitSettingsQuery returns a query for the cluster.CommitSettings with one of the values, which is a list in SQL.
 // It omits subscriptions with off, which is their default, because the commit guard makes those wait.
 func commitSettingsQuery(values string) string {
@@ -94,7 +79,7 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 		if err := queryFreezing(ctx, conn, &checkup.Freezing); err != nil {
 			return err
 		}
-		if err := queryCheckup(ctx, conn, major, &checkup); err != nil || !withSize {
+		if err := queryCheckup(ctx, conn, &checkup); err != nil || !withSize {
 			return err
 		}
 		return querySizes(ctx, conn, &checkup.Sizes)
@@ -128,23 +113,17 @@ func querySizes(ctx context.Context, conn *sql.Conn, sizes *cluster.Sizes) error
 	return json.Unmarshal(tablespaces, &sizes.TablespaceSizes)
 }
 
-func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Checkup) error {
-	ofDatabases := "null"
-	if major >= databaseCollationVersions {
-		ofDatabases = databaseCollationQuery
-	}
-
+func queryCheckup(ctx context.Context, conn *sql.Conn, c *cluster.Checkup) error {
 	var guard string
-	var settings, collations, asyncCommits, remoteApply []byte
+	var settings, asyncCommits, remoteApply []byte
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
 			coalesce((select setting from pg_settings where name = $2), ''),
 			exists (select from pg_replication_origin where starts_with(roname, 'pgl_')),
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
-			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`),
 			(`+commitSettingsQuery("'off', 'local', 'false', 'no', '0'")+`), (`+commitSettingsQuery("'remote_apply'")+`)`,
 		pq.Array(cluster.CheckupSettings()), commitguard.Parameter).
-		Scan(&settings, &guard, &c.Pglogical, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
+		Scan(&settings, &guard, &c.Pglogical, &c.MD5Passwords, &asyncCommits, &remoteApply)
 	if err != nil {
 		return err
 	}
@@ -154,6 +133,5 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Che
 		c.CommitGuardObstacle = "this server is a fork of PostgreSQL whose transactions the guard doesn't recognize"
 	}
 	return errors.Join(json.Unmarshal(settings, &c.Settings),
-		json.Unmarshal(collations, &c.Collations), json.Unmarshal(asyncCommits, &c.AsyncCommits),
-		json.Unmarshal(remoteApply, &c.RemoteApply))
+		json.Unmarshal(asyncCommits, &c.AsyncCommits), json.Unmarshal(remoteApply, &c.RemoteApply))
 }

@@ -78,6 +78,7 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 		blockSize := uint64(usage.Bsize)
 		disk := postgresql.Disk{
 			Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize,
+			FreeInodes: usage.Ffree, Inodes: usage.Files,
 			Use: dir.use,
 		}
 		disk.Tablespaces = tablespaces

@@ -20,6 +20,8 @@ type Standby struct {
 	// GetsNewClients reports that the standby streams from the master, is healthy, and lags by no more than the limit.
 	// Otherwise it only keeps its sessions, so that they outlast a bulk load or a change of master.
 	GetsNewClients bool
+	// ServesPart reports that the standby can't serve all databases or statements that the master serves.
+	ServesPart bool
 	// UnusableSince is the time since which the standby has not been reported as healthy, or has lagged too much while
 	// it can't catch up. FirstReport is the InfoUID of its keeper at that time. Both are zero otherwise.
 	UnusableSince mono.Time
@@ -29,7 +31,8 @@ type Standby struct {
 // Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. A standby of
 // the previous result stays until a later report shows that it has been unusable for failInterval, or the sentinel says
 // that it has failed. Lag doesn't make such a standby unusable while it may catch up (mayCatchUp).
-// A standby with other collations than the master's is never usable, because it may miss rows in indexes on text.
+// A standby that would give wrong results is never usable. Any other that is unsound gets no new clients while a sound
+// one does, nor if all logins fail there.
 //
 // cd may be nil. keepers are the keepers' infos by UID.
 func Standbys(
@@ -40,7 +43,6 @@ func Standbys(
 	}
 	master := cd.Master()
 	masterState := stateOf(master, keepers)
-	masterCheckup := keepers[master.Spec.KeeperUID].Checkup
 
 	var standbys []Standby
 	for _, uid := range cluster.SortedKeys(cd.DBs) {
@@ -52,7 +54,8 @@ func Standbys(
 		}
 
 		info := keepers[db.Spec.KeeperUID]
-		if info.Checkup.CollationMismatch(masterCheckup) != "" {
+		severity := db.Soundness(master, keepers).Severity()
+		if severity == cluster.GivesWrongResults {
 			continue
 		}
 		replayed := masterState.ReplayPositionOf(uid, state.ReplayPos)
@@ -67,8 +70,9 @@ func Standbys(
 			Lag:            wal.Lag(replayed, end),
 			Replayed:       replayed,
 			GetsNewClients: info.PresumesStreaming(db) && db.Follows(master.UID) && !isLostBy(masterState, uid),
+			ServesPart:     severity == cluster.ServesPart,
 		}
-		if awaitsCollations(info, masterCheckup) {
+		if awaitsCheck(info) || severity == cluster.ServesNobody {
 			standby.GetsNewClients = false
 		}
 		isHealthy := state.Healthy && !state.LoginsBlocked
@@ -96,17 +100,20 @@ func Standbys(
 			standbys = append(standbys, standby)
 		}
 	}
+
+	if slices.ContainsFunc(standbys, func(s Standby) bool { return s.GetsNewClients && !s.ServesPart }) {
+		for i, s := range standbys {
+			standbys[i].GetsNewClients = s.GetsNewClients && !s.ServesPart
+		}
+	}
 	return standbys
 }
 
-// awaitsCollations reports whether a keeper has yet to report the collations that are compared with the master's. It
-// does so within a second of its instance's start, which may follow an upgrade of the operating system.
-func awaitsCollations(info cluster.KeeperInfo, master *cluster.Checkup) bool {
-	return info.Protocol.IsExtended() && HasCollations(master) && !HasCollations(info.Checkup)
+// awaitsCheck reports whether a keeper has yet to check its environment. It does so within a second of its start, which
+// may follow an upgrade of the operating system.
+func awaitsCheck(info cluster.KeeperInfo) bool {
+	return info.Environment != nil && info.Environment.Checked == nil
 }
-
-// HasCollations reports whether the checkup, which may be nil, has the version of a collation library.
-func HasCollations(c *cluster.Checkup) bool { return c != nil && len(c.Collations) > 0 }
 
 // mayCatchUp reports whether a lagging standby whose replay has not advanced can be expected to continue by itself.
 // A healthy replay can stand still for a minute: it waits for the disk, for a query, or for another process that waits

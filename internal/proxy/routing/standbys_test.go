@@ -44,8 +44,19 @@ func newPair() pair {
 
 func (p pair) setICU(keeper, version string) {
 	info := p.keepers[keeper]
-	info.Checkup = &cluster.Checkup{Collations: map[string]string{"ICU": version}}
+	info.Environment = &cluster.EnvironmentReport{}
+	if version != "" {
+		info.Environment.Checked = &cluster.Environment{
+			Collations: map[string]string{"ICU": version}, CollationsInUse: map[string]string{"ICU": "shop"},
+		}
+	}
 	p.keepers[keeper] = info
+}
+
+// fail records that a subject of that kind works on the master, and not on the standby.
+func (p pair) fail(kind cluster.SubjectKind) {
+	p.cd.DBs["m"].Status.Environment.Findings = []cluster.Finding{{Kind: kind, Works: true}}
+	p.cd.DBs["s"].Status.Environment.Findings = []cluster.Finding{{Kind: kind, Error: "missing"}}
 }
 
 func TestStandbys(t *testing.T) {
@@ -72,7 +83,13 @@ func TestStandbys(t *testing.T) {
 		{"follows another DB", func(p pair) { p.cd.DBs["s"].Spec.FollowConfig.DBUID = "x" }, standby(100, false)},
 		{"the same collations", func(p pair) { p.setICU("km", "153.120"); p.setICU("ks", "153.120") }, standby(100, true)},
 		{"other collations", func(p pair) { p.setICU("km", "153.120"); p.setICU("ks", "153.128") }, nil},
-		{"its collations are not known yet", func(p pair) { p.setICU("km", "153.120") }, standby(100, false)},
+		{"its collations are not known yet", func(p pair) { p.setICU("ks", "") }, standby(100, false)},
+		{"it lacks a time zone", func(p pair) { p.fail(cluster.SubjectParameter) }, nil},
+		{"its logins fail", func(p pair) { p.fail(cluster.SubjectLogins) }, standby(100, false)},
+		{
+			"it lacks an extension, and there is no other", func(p pair) { p.fail(cluster.SubjectExtension) },
+			[]Standby{{Keeper: "ks", Address: "[::1]:5432", Zone: "z", Lag: 100, GetsNewClients: true, ServesPart: true}},
+		},
 		{"the master reports no collations", func(p pair) { p.setICU("ks", "153.128") }, standby(100, true)},
 		{"failed by its report", func(p pair) { p.standby.Healthy = false }, nil},
 		{"failed for the sentinel", func(p pair) { p.cd.DBs["s"].Status.Healthy = false }, nil},

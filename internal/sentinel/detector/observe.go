@@ -3,6 +3,7 @@ package detector
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
@@ -10,6 +11,9 @@ import (
 
 // MaxCatchUpLag is the largest lag, in bytes, that a standby can make up in a moment.
 const MaxCatchUpLag = 16 << 20
+
+// dropMemory is for how long the last of a DB's Drops counts.
+const dropMemory = 2 * time.Hour
 
 // Observe adds a view of the store to the evidence. The view must have valid cluster data. linearizable is true for a
 // read of the store, and false for the copy of a watch, which may be stale.
@@ -155,6 +159,7 @@ func (o *observer) observeDBs() {
 		o.observeHealth(&obs, db)
 		o.extendTimeoutsUntilRegistered(&obs, db)
 		o.observeReplication(&obs, db, masterReport)
+		o.observeListing(&obs, db)
 		o.observeProgress(&obs, db)
 		o.observePosition(&obs, db)
 		o.observeReplay(&obs, db)
@@ -236,6 +241,27 @@ func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master
 	read := o.next.Keepers[db.Spec.KeeperUID].Info.MasterPosition
 	isOfMaster := read != nil && read.DB == o.view.Data.Cluster.Status.Master
 	obs.Behind.update(healthy && isOfMaster && report.XLogPos < read.Position, o.now)
+}
+
+// observeListing counts the times that the DB was removed from the master's synchronous standbys.
+func (o *observer) observeListing(obs *DBObservation, db *cluster.DB) {
+	master, info := o.view.Data.Master(), o.next.Keepers[db.Spec.KeeperUID].Info
+	if master == nil || master.Spec == nil {
+		return
+	}
+	if o.now.Sub(obs.Drops.Since) > dropMemory {
+		obs.Drops = Tracked[int]{}
+	}
+
+	isAnnounced := info.Draining || info.Stopping || info.Downtime != ""
+	yieldsToTarget := o.next.Switchover.Value.ID != ""
+	if obs.ListedBy == master.UID && !master.Lists(db.UID) && !isAnnounced && !yieldsToTarget {
+		obs.Drops.update(obs.Drops.Value+1, o.now)
+	}
+	obs.ListedBy = ""
+	if master.Lists(db.UID) {
+		obs.ListedBy = master.UID
+	}
 }
 
 // observeProgress observes the DB's generation, and its keeper's progress toward applying that.

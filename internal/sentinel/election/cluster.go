@@ -138,11 +138,31 @@ func (c *Cluster) Standbys(state State) []*Member {
 	return c.Select(func(m *Member) bool { return m.IsStandby && m.State == state })
 }
 
-// Candidates returns the members that can replace the master, the best first.
+// Candidates returns the members that can replace the master, the best first. One that GivesWrongResults is among them
+// only after "stolonctl failkeeper --force", and only if there is no other (protocol.md S28).
 func (c *Cluster) Candidates() []*Member {
-	candidates := c.Select((*Member).Eligible)
-	sortByProgress(candidates, c.Master.Keeper.Info.Zone)
+	eligible := c.eligible()
+	candidates := slices.DeleteFunc(slices.Clone(eligible), (*Member).GivesWrongResults)
+	if len(candidates) == 0 && c.Master.ForceFailed && c.Data.Keepers[c.Master.KeeperUID].Status.ForceFailUnsound {
+		return eligible
+	}
 	return candidates
+}
+
+// ForcedSuccessor returns the member that only "stolonctl failkeeper --force" would elect. It returns nil if there are
+// Candidates, or if that command would find none either.
+func (c *Cluster) ForcedSuccessor() *Member {
+	if eligible := c.eligible(); len(eligible) > 0 && len(c.Candidates()) == 0 {
+		return eligible[0]
+	}
+	return nil
+}
+
+// eligible returns the members that are Eligible, the best first.
+func (c *Cluster) eligible() []*Member {
+	members := c.Select((*Member).Eligible)
+	sortByProgress(members, c.Master.Keeper.Info.Zone)
+	return members
 }
 
 // AsReportedByMaster returns a copy in which each streaming standby has the positions that the master has reported for

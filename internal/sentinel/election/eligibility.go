@@ -61,7 +61,7 @@ func (r Reasons) String() string {
 	return strings.Join(texts, ", ")
 }
 
-// Eligible reports whether the member can be elected in a failover.
+// Eligible reports whether the member can be elected. If it GivesWrongResults, that also takes an operator's consent.
 func (m *Member) Eligible() bool { return len(m.Disqualifiers) == 0 }
 
 // Promotable reports whether the member could be elected if it had the necessary WAL.

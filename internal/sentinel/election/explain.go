@@ -11,7 +11,9 @@ import (
 
 // ExplainNoCandidates returns why there is no candidate, and which keepers must return.
 func ExplainNoCandidates(c *Cluster) string {
-	switch {
+	switch forced := c.ForcedSuccessor(); {
+	case forced != nil:
+		return fmt.Sprintf("keeper %s %s", forced.KeeperUID, forced.Soundness)
 	case c.MasterRanAfterReset:
 		return "it has run since pg_resetwal, so it and its standbys may each have commits that the other lacks"
 	case !c.Synchronous() && slices.ContainsFunc(c.Members, (*Member).lagIsUnknown):
@@ -91,6 +93,9 @@ func Summarize(c *Cluster, winner *Member) *event.Evidence {
 		Behind:      wal.Lag(winner.Position, c.LastKnownPosition()),
 		CommitGuard: c.Master.Keeper.Info.Checkup.HasCommitGuard(),
 	}
+	if !winner.IsSound() {
+		evidence.Facts = append(evidence.Facts, fmt.Sprintf("%s %s", winner.KeeperUID, winner.Soundness))
+	}
 	if shutdown := shutdownPosition(c); shutdown != 0 {
 		evidence.Complete = winner.ReplayPosition > shutdown
 	}
@@ -104,10 +109,13 @@ func Summarize(c *Cluster, winner *Member) *event.Evidence {
 		if m.Position != 0 {
 			fact += fmt.Sprintf("had WAL up to %s and ", m.Position)
 		}
-		if m.Eligible() {
-			fact += "could have been elected too"
-		} else {
+		switch {
+		case !m.Eligible():
 			fact += "could not be elected: " + c.Describe(m, m.Disqualifiers[0])
+		case !m.IsSound():
+			fact += m.Soundness.String()
+		default:
+			fact += "could have been elected too"
 		}
 		evidence.Facts = append(evidence.Facts, fact)
 	}

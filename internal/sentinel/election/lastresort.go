@@ -12,11 +12,14 @@ import (
 
 // LastResort returns how an operator can continue without a candidate. loss is empty or a sentence,
 // with a leading full stop, about the WAL that this would lose. There is no last resort while the
-// master runs, or for a standby cluster, whose data exists elsewhere.
+// master runs. A standby cluster's data exists elsewhere, so its only last resort is a ForcedSuccessor.
 func LastResort(c *Cluster) (loss string, remedy []event.Action) {
 	master := c.Master
 	if c.MasterLostCommits() || c.MasterRanAfterReset {
 		return chooseBetweenHistories(c)
+	}
+	if forced := c.ForcedSuccessor(); forced != nil {
+		return "", append(repairOrStart(c), event.ForceFailover(master.KeeperUID, forced.KeeperUID, forced.Soundness.Repair()))
 	}
 	if master.Healthy || master.ForceFailed || c.Settings.Role != cluster.RoleMaster {
 		return "", nil
@@ -33,11 +36,16 @@ func LastResort(c *Cluster) (loss string, remedy []event.Action) {
 	}
 	loss = fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s",
 		newest.keeper, newest.Position, c.LastKnownPosition())
-	remedy = startAbsentKeepers(c)
-	if len(remedy) == 0 {
-		remedy = []event.Action{{Do: "repair the master on keeper " + master.KeeperUID}}
+	lose := adopt(c, newest.keeper, "continue with this data and lose all later commits, "+condition)
+	return loss, append(repairOrStart(c), lose)
+}
+
+// repairOrStart returns the action that precedes a last resort.
+func repairOrStart(c *Cluster) []event.Action {
+	if remedy := startAbsentKeepers(c); len(remedy) > 0 {
+		return remedy
 	}
-	return loss, append(remedy, adopt(c, newest.keeper, "continue with this data and lose all later commits, "+condition))
+	return []event.Action{{Do: "repair the master on keeper " + c.Master.KeeperUID}}
 }
 
 // chooseBetweenHistories is LastResort for a master that lacks acknowledged commits, and may have others of its own.
@@ -59,6 +67,9 @@ func chooseBetweenHistories(c *Cluster) (loss string, remedy []event.Action) {
 func adopt(c *Cluster, keeper, do string) event.Action {
 	if !c.Data.Keepers[keeper].MayBeMaster() {
 		do += " (first restart " + keeper + " with --can-be-master)"
+	}
+	if m := c.MemberOf(keeper); m != nil && !m.IsSound() {
+		do += " (afterwards, " + m.Soundness.Repair() + ")"
 	}
 	return event.Action{Do: do, Command: event.AdoptCommand(keeper), LastResort: true}
 }

@@ -69,8 +69,8 @@ type Member struct {
 	WithholdsGrants bool
 	// Isolated is true if tests have shown that no proxy, or too few standbys, can connect to the DB (protocol.md W7).
 	Isolated bool
-	// CollationsMatch is false if the DB is known to have another version of a collation library than the master.
-	CollationsMatch bool
+	// Soundness says whether the DB's machine can serve what the master's serves.
+	Soundness cluster.Soundness
 	// MissingSlots are the master's logical failover slots of which the DB has no copy.
 	MissingSlots []string
 	// MayBeLegacy is true if the keeper was never observed, or runs 0.17, which reports less and doesn't guard its
@@ -155,7 +155,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 	}
 
 	masterInfo := d.State.Keepers[master.Spec.KeeperUID].Info
-	m.CollationsMatch = obs.Info.Checkup.CollationMismatch(masterInfo.Checkup) == ""
+	m.Soundness = db.Soundness(master, nil)
 	m.MissingSlots = obs.Info.MissingFailoverSlots(masterInfo)
 	m.relateTo(master, d.State.Report(master), &d.Settings)
 	m.State = m.deriveState(keeper, master)
@@ -245,6 +245,12 @@ func (m *Member) StreamsAtBothEnds() bool { return m.Streaming && !m.Observed.No
 func (m *Member) HasFinalPosition() bool {
 	return m.ReportedHealthy() && !m.Streaming && m.ReplayPosition != 0
 }
+
+// IsSound reports whether no difference between the member's machine and the master's is known.
+func (m *Member) IsSound() bool { return m.Soundness.Severity() == cluster.Sound }
+
+// GivesWrongResults reports whether only an operator may make the member the master (protocol.md S28).
+func (m *Member) GivesWrongResults() bool { return m.Soundness.Severity() == cluster.GivesWrongResults }
 
 // Priority returns how much operators prefer the member's keeper as the master.
 func (m *Member) Priority() int { return m.Keeper.Info.EffectivePriority() }

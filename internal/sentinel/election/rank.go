@@ -15,7 +15,7 @@ func SortByProgress(members []*Member) { sortByProgress(members, "") }
 //
 // The position comes first, because a preference must never cost commits (protocol.md S9). Among members with the same
 // WAL, the preferred one has these properties, in the order of their weight:
-//   - Its collation libraries have the master's versions, so that its queries return correct results.
+//   - Its machine can serve what the master's serves.
 //   - Its keeper doesn't run 0.17.
 //   - Proxies and standbys can connect to it.
 //   - Proxies get grants from its keeper, so clients can probably reach it.
@@ -29,7 +29,7 @@ func sortByProgress(members []*Member, zone string) {
 	slices.SortFunc(members, func(a, b *Member) int {
 		return cmp.Or(
 			cmp.Compare(b.Position, a.Position),
-			trueFirst(a.CollationsMatch, b.CollationsMatch),
+			cmp.Compare(a.Soundness.Severity(), b.Soundness.Severity()),
 			trueFirst(!a.MayBeLegacy, !b.MayBeLegacy), // 0.17 doesn't guard its promotion
 			trueFirst(!a.Isolated, !b.Isolated),
 			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
@@ -45,13 +45,13 @@ func sortByProgress(members []*Member, zone string) {
 }
 
 // SortByPreference sorts the possible targets of a switchover. It ignores their positions, because a switchover waits
-// for its target's replay (protocol.md W4). Members with the master's collations come first, then those that others
-// reach, those with its failover slots, those with healthy disks, those with a higher priority, and those in the zone.
-// The sort is stable.
+// for its target's replay (protocol.md W4). Sound members come first, then those that others reach, those with
+// the master's failover slots, those with healthy disks, those with a higher priority, and those in the zone. The
+// sort is stable.
 func SortByPreference(members []*Member, zone string) {
 	slices.SortStableFunc(members, func(a, b *Member) int {
 		return cmp.Or(
-			trueFirst(a.CollationsMatch, b.CollationsMatch),
+			cmp.Compare(a.Soundness.Severity(), b.Soundness.Severity()),
 			trueFirst(!a.Isolated, !b.Isolated),
 			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			cmp.Compare(len(a.MissingSlots), len(b.MissingSlots)),

@@ -21,7 +21,8 @@ const (
 	crashRecovery
 	// catchUp lasts until a standby that is far behind has received and replayed its backlog.
 	catchUp
-	// uncertain may last until the master changes again: the master keeps crashing, or no proxy is known to reach it.
+	// uncertain may last until the master changes again: the master keeps crashing, no proxy is known to reach it, or
+	// it can't serve all databases.
 	uncertain
 	// noCommits lasts until a process returns or an operator repairs something. Clients may be able to read.
 	noCommits
@@ -53,11 +54,13 @@ func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
 	switch {
 	case !m.Liveness.IsLive() || !m.Service.Responds() || j.proxiesReachNoStandby():
 		return noService
+	case m.Soundness.Severity() >= cluster.ServesNobody:
+		return noService
 	case by == bySwitchover && j.evidence.cannotReachMaster(m.UID): // the target would not get the last WAL
 		return noService
 	case m.Service.Disk != "" || len(standbys) < required:
 		return noCommits
-	case m.WithholdsGrants:
+	case m.WithholdsGrants || !m.IsSound():
 		return uncertain
 	case hasReplayBacklog(m) || len(caughtUp) < awaited:
 		return catchUp

@@ -96,6 +96,9 @@ func recordDB(d *draft, db *cluster.DB) {
 	if report := state.Report(db); report != nil && state.Keepers[db.Spec.KeeperUID].HeartbeatSeen {
 		recordReport(d, db, report)
 	}
+	if keeper := state.Keepers[db.Spec.KeeperUID]; keeper.HeartbeatSeen {
+		db.Status.Environment = db.Environment(keeper.Info)
+	}
 	observed := state.DBs[db.UID]
 	if observed.LastHealthy != nil && !isBehindItsElection(d, db, observed.LastHealthy) {
 		recordPosition(&db.Status, observed.LastHealthy)

@@ -134,10 +134,12 @@ func isReplaceable(c *election.Cluster, m *election.Member) bool {
 		return hasOtherCandidate(c, m)
 	}
 
-	canSucceed := func(other *election.Member) bool { return other != m && other.Promotable() && other.CanConfirmCommits }
+	canSucceed := func(other *election.Member) bool {
+		return other != m && other.Promotable() && other.CanConfirmCommits && !other.GivesWrongResults()
+	}
 	return syncrep.EnoughWithout(c, m) && slices.ContainsFunc(c.Standbys(election.Ready), canSucceed)
 }
 
 func hasOtherCandidate(c *election.Cluster, m *election.Member) bool {
-	return slices.ContainsFunc(c.Members, func(o *election.Member) bool { return o != m && o.Eligible() })
+	return slices.ContainsFunc(c.Candidates(), func(other *election.Member) bool { return other != m })
 }

@@ -380,10 +380,11 @@ func (w *world) operatorCommands() commands {
 		"init": func(arguments) {
 			w.records.Init = new(cluster.NewInitRecord(w.cd.Cluster.UID, nil, nil, w.keeperInfos))
 		},
-		// failkeeper UID [lossless]
+		// failkeeper UID [lossless|force]
 		"failkeeper": func(a arguments) {
 			w.cd.Keepers[a[0]].Status.ForceFail = true
-			w.cd.Keepers[a[0]].Status.ForceFailLossless = len(a) > 1
+			w.cd.Keepers[a[0]].Status.ForceFailLossless = a.optional(1) == "lossless"
+			w.cd.Keepers[a[0]].Status.ForceFailUnsound = a.optional(1) == "force"
 		},
 		"removekeeper": func(a arguments) {
 			if db := w.cd.DBOf(a[0]); db != nil {

@@ -40,6 +40,8 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 		v.Candidates, v.WhyNoCandidate = successors(d, c)
 		if len(v.Candidates) > 0 {
 			v.SuccessorWarning = c.FailoverConnections(c.MemberOf(v.Candidates[0])).Outage()
+		} else if forced := c.AsReportedByMaster().ForcedSuccessor(); forced != nil && !storeContradicted(d) {
+			v.LastResort = forced.KeeperUID
 		}
 		v.ConnectionsTested = switchover.ConnectionsTested(c, d.records)
 		v.SwitchoverRefusals = switchover.Refusals(c)
@@ -87,7 +89,7 @@ func successors(d *draft, c *election.Cluster) (keepers []string, whyNone string
 		keepers = append(keepers, m.KeeperUID)
 	}
 	if len(keepers) == 0 {
-		return nil, election.ExplainNoCandidates(c)
+		return nil, election.ExplainNoCandidates(c.AsReportedByMaster())
 	}
 	return keepers, ""
 }

@@ -80,8 +80,10 @@ func TestVerdictsRankTheCandidates(t *testing.T) {
 		info.PostgresState.Healthy, info.PostgresState.ReplayPos = false, 0
 	}, one)
 	libc := func(version string, keepers ...string) edit {
-		checkup := &cluster.Checkup{Collations: map[string]string{"libc": version}}
-		return heartbeat(func(info *cluster.KeeperInfo) { info.Checkup = checkup }, keepers...)
+		report := &cluster.EnvironmentReport{Checked: &cluster.Environment{
+			Collations: map[string]string{"libc": version}, CollationsInUse: map[string]string{"libc": "shop"},
+		}}
+		return heartbeat(func(info *cluster.KeeperInfo) { info.Environment = report }, keepers...)
 	}
 	otherTimeline := heartbeat(func(info *cluster.KeeperInfo) { info.PostgresState.TimelineID = 7 }, one)
 
@@ -91,7 +93,7 @@ func TestVerdictsRankTheCandidates(t *testing.T) {
 	}{
 		"idle":                        {nil, []string{one, two}},
 		"priority":                    {[]edit{preferred}, []string{two, one}},
-		"other collations":            {[]edit{preferred, libc("2.36", "keeper0"), libc("2.41", two)}, []string{one, two}},
+		"other collations":            {[]edit{preferred, libc("2.36", "keeper0"), libc("2.41", two)}, []string{one}},
 		"both have flushed all":       {[]edit{masterAhead(farLag, farLag)}, []string{one, two}},
 		"one is slightly behind":      {[]edit{masterAhead(farLag-500, farLag)}, []string{two, one}},
 		"one lags":                    {[]edit{masterAhead(0, farLag)}, []string{two}},

@@ -26,7 +26,10 @@ func ConnectionsTested(c *election.Cluster, records cluster.Records) string {
 	}
 	c = c.AsReportedByMaster()
 	target, _ := checkTarget(c, op.Target.KeeperUID)
-	if isTestable(c, target) && !c.SwitchoverConnections(target, op.ID).Complete() {
+	if !isTestable(c, target) {
+		return op.ID
+	}
+	if !c.SwitchoverConnections(target, op.ID).Complete() || !isChecked(target, op.ID) {
 		return ""
 	}
 	return op.ID
@@ -45,14 +48,7 @@ func isTestable(c *election.Cluster, m *election.Member) bool {
 // needsConnections reports whether the switchover in preparation is refused if its target could not serve clients. It
 // is not if an operator has forced it, or if the master is of no use anyway, because it fails clients or is stopping.
 func (m *machine) needsConnections() bool {
-	if m.sw.Scheduled {
-		return true
-	}
-	if m.sw.Automatic {
-		return false
-	}
-	args := m.in.Records.Operation(cluster.OpSwitchover).Args
-	return !args.Force && !args.Stopping
+	return !m.sw.Automatic && !m.args().Force && !m.args().Stopping
 }
 
 // awaitsConnections reports whether the preparation waits for tests of new connections. An answer that can only change

@@ -55,7 +55,7 @@ func (m *machine) startForFailkeeper() Action {
 	// The master may serve no clients, so there is no time for new tests of connections. The latest ones decide whether
 	// another target is better (protocol.md W7).
 	target := candidates[0]
-	if others := targets(c); target.Isolated && len(others) > 0 && !others[0].Isolated {
+	if others := targets(c); target.Isolated && len(others) > 0 && !others[0].Isolated && others[0].IsSound() {
 		target = others[0]
 	}
 	m.warnAboutConnections(target, "")
@@ -81,7 +81,7 @@ func (m *machine) beginOrRefuse(
 	sw cluster.Switchover, master cluster.OperationTarget, args cluster.OperationArgs,
 ) Action {
 	m.purpose = sw.Purpose
-	target, refusal := chooseTarget(m.c, master, args)
+	target, refusal := chooseTarget(m.c, sw.Purpose, master, args)
 	switch {
 	case m.in.Verdict.Failure != "":
 		return m.fail(sw.ID, "the master has failed")
@@ -115,7 +115,7 @@ func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 
 	master := cluster.OperationTarget{ClusterUID: s.ClusterUID, DBUID: s.Master}
 	args := cluster.OperationArgs{To: s.Target, DiscardUnreplicated: s.DiscardUnreplicated}
-	target, refusal := chooseTarget(c, master, args)
+	target, refusal := chooseTarget(c, cluster.ForSwitchover, master, args)
 	if refusal == nil {
 		// An attempt tests the connections too. But the schedule outlasts a failed attempt, and another one would follow at
 		// once. So none begins while the latest tests fail.
@@ -196,17 +196,17 @@ func isDue(s *cluster.ScheduledSwitchover, now time.Time) bool { return s != nil
 // synchronous replication only a listed standby can be elected, so package syncrep lists this one first (protocol.md
 // W4).
 func NextMaster(c *election.Cluster, records cluster.Records) *election.Member {
-	var named string
+	var args cluster.OperationArgs
 	switch request := records.Operation(cluster.OpSwitchover); {
 	case records.Switchover != nil:
 		return c.Member(records.Switchover.Target)
 	case request != nil:
-		named = request.Args.To
+		args = request.Args
 	case isDue(records.Scheduled, c.Timer.Wall):
-		named = records.Scheduled.Target
+		args.To = records.Scheduled.Target
 	}
 
-	if m := c.MemberOf(named); m != nil && lacksOnlySync(m) {
+	if m := c.MemberOf(args.To); m != nil && lacksOnlySync(m) && accepts(args, m) {
 		return m
 	}
 	return nil

@@ -12,8 +12,9 @@
 // the target, the demotion of the cluster, or pg_upgrade.
 //
 // policy.go has the reasons for which a switchover starts, target.go checks whether one is possible, and drain.go has
-// the phases of the proxies. connections.go evaluates the tests of new connections to the target, and losses.go
-// refuses to lose unreplicated data. purpose.go has the outcome and the events of each purpose.
+// the phases of the proxies. connections.go evaluates the tests of new connections to the target, and soundness.go
+// those of its machine. losses.go refuses to lose unreplicated data. purpose.go has the outcome and the events of each
+// purpose.
 //
 // # If the leader dies
 //
@@ -257,7 +258,7 @@ func (m *machine) prepare() Action {
 	if sw.AwaitsProxies() {
 		return m.awaitProxies()
 	}
-	if m.endForConnections() {
+	if m.endForSoundness() || m.endForConnections() {
 		return Continue
 	}
 	if why := m.lossRefusal(); why != "" && m.prepared() { // by then the target has reported its slots again
@@ -267,7 +268,7 @@ func (m *machine) prepare() Action {
 		return m.fail(sw.ID, m.explainLatePreparation())
 	}
 
-	if !m.prepared() || m.awaitsConnections() {
+	if !m.prepared() || m.awaitsConnections() || m.awaitsCheck() {
 		m.wait(event.Event{Level: event.Debug, Message: "waiting for the switchover to be prepared", DB: sw.Target})
 		return Continue
 	}
@@ -282,6 +283,10 @@ func (m *machine) explainLatePreparation() string {
 	sw, master := m.sw, m.c.Master
 	if m.prepared() && m.awaitsConnections() {
 		return fmt.Sprintf("the proxies or the standbys have not connected to keeper %s within %s (--timeout)",
+			m.target.KeeperUID, sw.Timeout)
+	}
+	if m.prepared() && m.awaitsCheck() {
+		return fmt.Sprintf("the test of new logins on keeper %s has not ended within %s (--timeout)",
 			m.target.KeeperUID, sw.Timeout)
 	}
 	if report := master.Report; report != nil && report.Login.Error != "" {

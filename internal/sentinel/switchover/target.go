@@ -28,6 +28,7 @@ func Refusals(c *election.Cluster) cluster.RefusalsByTarget {
 	all.ByTarget = map[string]cluster.SwitchoverRefusals{}
 	for _, to := range append(cluster.SortedKeys(c.Data.Keepers), "") {
 		target, refusals := checkTarget(c, to)
+		refusals = append(refusals, checkSoundness(c, target, cluster.OperationArgs{To: to})...)
 		if isTestable(c, target) {
 			refusals = append(refusals, checkConnections(c, target, "")...)
 		}
@@ -40,7 +41,7 @@ func Refusals(c *election.Cluster) cluster.RefusalsByTarget {
 
 // UpgradeRefusal returns why the master could not be stopped for an upgrade even after a wait, or "".
 func UpgradeRefusal(c *election.Cluster) string {
-	_, refusal := chooseTarget(c, c.Data.TargetOf(c.Master.DB), upgradeArgs(""))
+	_, refusal := chooseTarget(c, cluster.ForUpgrade, c.Data.TargetOf(c.Master.DB), upgradeArgs(""))
 	if refusal == nil || refusal.MayPass() {
 		return ""
 	}
@@ -71,7 +72,7 @@ func pendingIf(passes bool) cluster.RefusalKind {
 
 // chooseTarget returns the standby that takes over from master. It is valid only if there is no refusal.
 func chooseTarget(
-	c *election.Cluster, master cluster.OperationTarget, args cluster.OperationArgs,
+	c *election.Cluster, purpose cluster.Purpose, master cluster.OperationTarget, args cluster.OperationArgs,
 ) (*election.Member, *cluster.SwitchoverRefusal) {
 	if master.ClusterUID != c.Data.Cluster.UID || master.DBUID != c.Master.UID {
 		return nil, permanent("the master has changed since the request; try again").Decisive(withoutForce)
@@ -87,6 +88,9 @@ func chooseTarget(
 	acceptsForcibleTarget := args.Stopping && refusals.Decisive(withForce) == nil
 	if needsNoTarget || acceptsForcibleTarget {
 		refusals = nil
+	}
+	if purpose == cluster.ForSwitchover {
+		refusals = append(refusals, checkSoundness(c, target, args)...)
 	}
 
 	refusal := slices.Concat(checkCluster(c), refusals).Decisive(args.Force)
@@ -115,18 +119,7 @@ func checkTarget(c *election.Cluster, to string) (*election.Member, cluster.Swit
 		}
 		to = all[0].KeeperUID
 	}
-	target := c.MemberOf(to)
-	return target, slices.Concat(checkKeeper(c, to), checkCollations(c, target))
-}
-
-// checkCollations refuses a target that may sort text in another order than its indexes have. target may be nil.
-func checkCollations(c *election.Cluster, target *election.Member) cluster.SwitchoverRefusals {
-	if target == nil || target.CollationsMatch {
-		return nil
-	}
-	return refuse(cluster.RefusalForcible, "keeper %s has other collations than the master (%s), so its indexes on text "+
-		"may miss rows and accept duplicate keys until you run REINDEX",
-		target.KeeperUID, target.Keeper.Info.Checkup.CollationMismatch(c.Master.Keeper.Info.Checkup))
+	return c.MemberOf(to), checkKeeper(c, to)
 }
 
 // explainNoTarget returns the refusal of a switchover to the best standby if there is none. It has the reason of each
@@ -175,7 +168,8 @@ func AutomaticTarget(j *judge.Judge) *election.Member {
 // targets returns the standbys that can take over, the preferred one first.
 func targets(c *election.Cluster) []*election.Member {
 	// Progress doesn't matter: any target replays the last record before it is elected.
-	candidates := c.Candidates()
+	candidates := c.Select((*election.Member).Eligible)
+	election.SortByProgress(candidates)
 	election.SortByPreference(candidates, c.Master.Keeper.Info.Zone)
 	return slices.DeleteFunc(candidates, func(m *election.Member) bool {
 		return len(m.TargetDisqualifiers) > 0 || !m.Liveness.IsLive()
@@ -197,8 +191,7 @@ func checkCluster(c *election.Cluster) cluster.SwitchoverRefusals {
 				"use stolonctl failkeeper", master.KeeperUID)
 	}
 
-	// The value may have a unit, and is zero unless it has another digit than 0.
-	if delay := c.Settings.PGParameters["recovery_min_apply_delay"]; strings.ContainsAny(delay, "123456789") {
+	if delay := c.Settings.ApplyDelay(); delay != "" {
 		return permanent("recovery_min_apply_delay (%s) delays the replay, and all writes would wait for it; "+
 			"set it to 0 first", delay)
 	}

@@ -146,5 +146,5 @@ func editRequest(edit func(*cluster.Operation)) func(*fixture.Cluster) {
 
 func chooseRequestedTarget(f *fixture.Cluster) (*election.Member, *cluster.SwitchoverRefusal) {
 	op := f.Records.Operation(cluster.OpSwitchover)
-	return chooseTarget(build(f), op.Target, op.Args)
+	return chooseTarget(build(f), cluster.ForSwitchover, op.Target, op.Args)
 }

@@ -99,12 +99,12 @@ func shouldAbandon(c *election.Cluster, listed, inSync []string) bool {
 // replacementUnnecessary reports whether the list is full without the new standbys, because the standby that they were
 // to replace has recovered.
 func replacementUnnecessary(c *election.Cluster, listed, inSync []string) bool {
-	// If no standby that is in sync can be master, a new one that can is worth a short wait.
+	// A better successor than those in sync is worth a short wait.
 	isCloseSuccessor := func(uid string) bool {
 		m := c.Member(uid)
-		return m != nil && m.CanBeMaster && wal.Lag(m.Position, c.Master.Position) < detector.MaxCatchUpLag
+		return standingOf(m) < bestStanding(c, inSync) && wal.Lag(m.Position, c.Master.Position) < detector.MaxCatchUpLag
 	}
-	if !anyCanBeMaster(c, inSync) && slices.ContainsFunc(listed, isCloseSuccessor) {
+	if slices.ContainsFunc(listed, isCloseSuccessor) {
 		return false
 	}
 

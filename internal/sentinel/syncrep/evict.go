@@ -74,6 +74,7 @@ func Deadlines(c *election.Cluster) []mono.Time {
 	var deadlines []mono.Time
 	for _, m := range c.Members {
 		deadlines = append(deadlines,
+			relistDeadline(m),
 			m.Observed.NoSender.Deadline(senderTimeout(c, m)),
 			m.Observed.NoReceiver.Deadline(c.Settings.FailInterval.Duration))
 	}

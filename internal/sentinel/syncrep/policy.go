@@ -60,11 +60,12 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 	}
 
 	// Improve the list by single replacements. A switchover needs its target listed, whatever its slots and its speed.
+	list = preferSound(c, list, available)
 	list = spreadOverZones(c, list, current, available)
 	if nextMaster == nil {
-		list = preferMatchingCollations(c, list, available)
 		list = preferFailoverSlots(c, list, available)
 		list = replaceSlow(c, list, available)
+		list = preferPriority(c, list, current, available)
 	}
 	list = includeNextMaster(c, list, nextMaster)
 
@@ -81,8 +82,8 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 	return list
 }
 
-// trimToMaximum returns at most maxSynchronousStandbys of the list. The fastest standbys stay, and one that can be
-// master if there is one.
+// trimToMaximum returns at most maxSynchronousStandbys of the list. The fastest standbys stay, and the best
+// successor.
 func trimToMaximum(c *election.Cluster, list []string) []string {
 	maximum := int(c.Settings.MaxSynchronousStandbys)
 	if len(list) <= maximum {
@@ -90,7 +91,8 @@ func trimToMaximum(c *election.Cluster, list []string) []string {
 	}
 
 	list = fastestFirst(c, list)
-	firstSuccessor := slices.IndexFunc(list, func(uid string) bool { return c.Member(uid).CanBeMaster })
+	best := bestStanding(c, list)
+	firstSuccessor := slices.IndexFunc(list, func(uid string) bool { return standingOf(c.Member(uid)) == best })
 	if firstSuccessor >= maximum {
 		list[0] = list[firstSuccessor]
 	}
@@ -114,22 +116,6 @@ func availableStandbys(c *election.Cluster) []*election.Member {
 	return available
 }
 
-// successorToList returns a standby that can be master if no listed standby can, and otherwise nil.
-//
-// Only a listed standby can be elected, so the master would otherwise have no successor. The standby replaces a working
-// one only if it has caught up. An empty list gets any that is available (protocol.md S8).
-func successorToList(c *election.Cluster, list []string, available []*election.Member) *election.Member {
-	if anyCanBeMaster(c, list) {
-		return nil
-	}
-	for _, m := range available {
-		if m.CanBeMaster && (len(list) == 0 || isClose(c, m)) {
-			return m
-		}
-	}
-	return nil
-}
-
 // spreadOverZones replaces one standby that shares its zone with the master or another listed standby by one in a new
 // zone, so that the commits survive the loss of a zone.
 func spreadOverZones(c *election.Cluster, list, current []string, available []*election.Member) []string {
@@ -148,7 +134,7 @@ func spreadOverZones(c *election.Cluster, list, current []string, available []*e
 
 		next := slices.Clone(list)
 		next[redundant] = m.UID
-		if keepsSuccessor(c, list, next) {
+		if keepsSuccessors(c, list, next) {
 			return next
 		}
 	}
@@ -173,15 +159,15 @@ func preferFailoverSlots(c *election.Cluster, list []string, available []*electi
 	return list
 }
 
-// replace returns the list with spare in place of listed. ok is false if that costs the list a zone, its only possible
-// successor, or a copy of a logical failover slot.
+// replace returns the list with spare in place of listed. ok is false if that costs the list a zone, its best successor, a
+// sound standby, or a copy of a logical failover slot.
 func replace(c *election.Cluster, list []string, listed, spare string) (next []string, ok bool) {
 	next = slices.Clone(list)
 	next[slices.Index(list, listed)] = spare
 
 	keepsSlots := len(c.Member(spare).MissingSlots) <= len(c.Member(listed).MissingSlots)
 	keepsZones := otherZones(c, next) >= otherZones(c, list)
-	return next, keepsSuccessor(c, list, next) && keepsSlots && keepsZones
+	return next, keepsSuccessors(c, list, next) && keepsSlots && keepsZones
 }
 
 // addsZone reports whether the standby is in another zone than the master and the rest of the list.
@@ -215,20 +201,8 @@ func keepsUp(c *election.Cluster, m *election.Member) bool {
 	return isSteady(m) && !m.CatchingUp && !isFarBehind(c, m)
 }
 
-// keepsSuccessor reports whether the next list has a standby that can be master, if the present list has one.
-func keepsSuccessor(c *election.Cluster, list, next []string) bool {
-	return anyCanBeMaster(c, next) || !anyCanBeMaster(c, list)
-}
-
 // isClose reports whether commits would hardly notice if the standby replaced one that works. Unlike keepsUp, it needs
 // proof in the standby's own report, so it also applies under a master of 0.17.
 func isClose(c *election.Cluster, m *election.Member) bool {
 	return isSteady(m) && wal.Lag(m.Position, c.Master.Position) < maxJoinLag
-}
-
-func anyCanBeMaster(c *election.Cluster, uids []string) bool {
-	return slices.ContainsFunc(uids, func(uid string) bool {
-		m := c.Member(uid)
-		return m != nil && m.CanBeMaster
-	})
 }

@@ -1,5 +1,5 @@
 // Package checkup collects cluster.Checkup: the facts about an instance that change seldom. "stolonctl doctor"
-// evaluates most of them. Elections and the proxies read only those in electionFacts.
+// evaluates them.
 //
 // Start with Collector.Run. schedule.go decides when, and sizes.go and asides.go have the expensive parts.
 package checkup
@@ -19,7 +19,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// pollInterval is how soon a new postmaster gets a checkup. It may have loaded other collation libraries.
+// pollInterval is how soon a new postmaster gets a checkup. It may have loaded the commit guard.
 const pollInterval = time.Second
 
 // DataDirectory is the part of datadir.Dir that a Collector uses.
@@ -49,18 +49,11 @@ type Collector struct {
 
 	schedule schedule
 	measured sizesMeasurement
-	// These are from earlier checkups.
-	election electionFacts
-	sizes    cluster.Sizes
-	asides   []cluster.Aside
-}
-
-// electionFacts are published even if the instance no longer answers, because that is when they are needed. The
-// sentinel compares the Collations of the candidates with the master's, and so does the read-only port of a proxy.
-// stolonctl says from CommitGuard what the election may lose.
-type electionFacts struct {
-	collations  map[string]string
+	// These are from earlier checkups. commitGuard is published even if the instance no longer answers, because stolonctl
+	// then says from it what the election may lose.
 	commitGuard bool
+	sizes       cluster.Sizes
+	asides      []cluster.Aside
 }
 
 // New returns a Collector that is not running yet.
@@ -119,12 +112,11 @@ func (c *Collector) query(ctx context.Context, began mono.Time, volumes []cluste
 	if err != nil {
 		logger.Debug("the instance did not answer the checkup", zap.Error(err))
 		c.schedule.dueAt = clock().Add(retryInterval)
-		checkup.Collations = c.election.collations
-		checkup.CommitGuard = c.election.commitGuard
+		checkup.CommitGuard = c.commitGuard
 		return checkup
 	}
 
-	c.election = electionFacts{checkup.Collations, checkup.CommitGuard}
+	c.commitGuard = checkup.CommitGuard
 	if measure {
 		c.sizes = checkup.Sizes
 	}

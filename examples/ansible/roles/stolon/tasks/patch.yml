@@ -21,7 +21,7 @@
   ansible.builtin.fail:
     msg: >-
       This machine's apt sources lead to another release of Debian, whose C library may sort text differently. Correct them, or see
-      "After an upgrade of the operating system" in doc/operations/runbook.md.
+      "Upgrading the operating system" in doc/operations/runbook.md.
   when: stolon_updates.stdout is search('(?m)^Inst base-files [\\[]([0-9]+)[^0-9][^ ]* [(](?!\\1[^0-9])')
 
 - name: Look for an update that is installed, but not in use
