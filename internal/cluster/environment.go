@@ -41,7 +41,7 @@ type SubjectKind string
 // The kinds of subjects.
 const (
 	SubjectCollations SubjectKind = "collations" // a library's order of text; only Soundness has such findings
-	SubjectParameter  SubjectKind = "parameter"  // a value of one of ResultParameters, in the spec or for a role or database
+	SubjectParameter  SubjectKind = "parameter"  // a value of one of ResultParameters, for all or some sessions
 	SubjectLogins     SubjectKind = "logins"     // a login that loads the libraries of a client's session
 	SubjectDatabase   SubjectKind = "database"   // such a login at one database, and a query
 	SubjectLibrary    SubjectKind = "library"    // a library that the sessions of some role load

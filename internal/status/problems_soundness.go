@@ -72,7 +72,8 @@ func unusableDatabases(b *builder, master Keeper) (problems []event.Problem) {
 	if master.State != Running {
 		return nil
 	}
-	for _, f := range masterFailures(b.Data, b.Keepers, cluster.SubjectDatabase, cluster.SubjectLibrary, cluster.SubjectLocale) {
+	failures := masterFailures(b.Data, b.Keepers, cluster.SubjectDatabase, cluster.SubjectLibrary, cluster.SubjectLocale)
+	for _, f := range failures {
 		problems = append(problems, event.MasterCannotServe.Problem(master.UID, f.String()).With(master.readLog()))
 	}
 	return problems

@@ -241,7 +241,7 @@ func TestSwitchoverOpensTheDatabasesOfItsTarget(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
 	master, standbys := c.Roles()
-	library := filepath.Join(master.SQL().Query("select setting from pg_config where name = 'PKGLIBDIR'"), "auto_explain.so")
+	library := master.SQL().Query("select setting || '/auto_explain.so' from pg_config where name = 'PKGLIBDIR'")
 	link := func(k *harness.Keeper) string { return filepath.Join(k.DataDir, "own.so") }
 	install := func(k *harness.Keeper) {
 		if err := os.Symlink(library, link(k)); err != nil {

@@ -87,7 +87,8 @@ func TestCheckup(t *testing.T) {
 		t.Errorf("found %+v, %v", c, err)
 	}
 	server, err := n.client.CheckServer(short(t))
-	if icu := n.query("select collversion from pg_collation where collname = 'und-x-icu'"); server.Collations["ICU"] != icu {
+	icu := n.query("select collversion from pg_collation where collname = 'und-x-icu'")
+	if server.Collations["ICU"] != icu {
 		t.Errorf("collations = %v, %v, want ICU %s", server.Collations, err, icu)
 	}
 	for name := range strings.FieldsSeq(n.query("select string_agg(name, " +

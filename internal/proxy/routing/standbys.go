@@ -100,7 +100,11 @@ func Standbys(
 			standbys = append(standbys, standby)
 		}
 	}
+	return preferSound(standbys)
+}
 
+// preferSound gives new clients only to the sound standbys, if any of them gets some. It modifies its argument.
+func preferSound(standbys []Standby) []Standby {
 	if slices.ContainsFunc(standbys, func(s Standby) bool { return s.GetsNewClients && !s.ServesPart }) {
 		for i, s := range standbys {
 			standbys[i].GetsNewClients = s.GetsNewClients && !s.ServesPart

@@ -107,8 +107,8 @@ type DBObservation struct {
 	Behind Condition `json:",omitzero"`
 	// ListedBy is the UID of the master whose commits wait for the DB, or "".
 	ListedBy string `json:",omitempty"`
-	// Drops counts how often a master has ceased to wait for the DB although its keeper had announced no stop. Its Since is
-	// the last such time. The count starts again after dropMemory.
+	// Drops counts how often a master has ceased to wait for the DB although its keeper had announced no stop. Its Since
+	// is the last such time. The count starts again after dropMemory.
 	Drops Tracked[int] `json:",omitzero"`
 	// CommitsStalled holds while the DB's cluster.Service has CommitsStall, and DiskUnwritable while it has a Disk.
 	CommitsStalled, DiskUnwritable Condition `json:",omitzero"`

@@ -19,7 +19,8 @@ func LastResort(c *Cluster) (loss string, remedy []event.Action) {
 		return chooseBetweenHistories(c)
 	}
 	if forced := c.ForcedSuccessor(); forced != nil {
-		return "", append(repairOrStart(c), event.ForceFailover(master.KeeperUID, forced.KeeperUID, forced.Soundness.Repair()))
+		force := event.ForceFailover(master.KeeperUID, forced.KeeperUID, forced.Soundness.Repair())
+		return "", append(repairOrStart(c), force)
 	}
 	if master.Healthy || master.ForceFailed || c.Settings.Role != cluster.RoleMaster {
 		return "", nil

@@ -159,8 +159,8 @@ func preferFailoverSlots(c *election.Cluster, list []string, available []*electi
 	return list
 }
 
-// replace returns the list with spare in place of listed. ok is false if that costs the list a zone, its best successor, a
-// sound standby, or a copy of a logical failover slot.
+// replace returns the list with spare in place of listed. ok is false if that costs the list a zone, its best
+// successor, a sound standby, or a copy of a logical failover slot.
 func replace(c *election.Cluster, list []string, listed, spare string) (next []string, ok bool) {
 	next = slices.Clone(list)
 	next[slices.Index(list, listed)] = spare
