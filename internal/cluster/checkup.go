@@ -42,6 +42,8 @@ type Checkup struct {
 	Sizes
 	// CommitGuard reports that the instance runs with the commit guard. It remains while the instance is down.
 	CommitGuard bool `json:"commitGuard,omitempty"`
+	// ReadLease reports that this commit guard is of a version that has the read lease.
+	ReadLease bool `json:"readLease,omitempty"`
 	// CommitGuardObstacle says why a restart would not give the instance the commit guard. It may end with a remedy.
 	CommitGuardObstacle string `json:"commitGuardObstacle,omitempty"`
 	// ReadOnlyDatabases names up to ten databases whose transactions are read-only by default.

@@ -44,6 +44,9 @@ type GrantResponse struct {
 	// RunsMaster reports that the postmaster of the request's Master ran at the keeper's last inspection. The field is
 	// also set in a refusal. A response never names a DB, because any client gets a response.
 	RunsMaster bool `json:"runsMaster,omitempty"`
+	// ReadLeaseEnded reports that no process of the request's Master can have a read lease (protocol.md L10). It is also
+	// set in a refusal.
+	ReadLeaseEnded bool `json:"readLeaseEnded,omitempty"`
 	// Position is the WAL position of the request's Master, and was read at most PositionAge before this response. It is
 	// 0 unless that master's keeper has granted the request (protocol.md S26).
 	Position    wal.LSN       `json:"position,omitempty"`

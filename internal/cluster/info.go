@@ -117,6 +117,8 @@ type KeeperInfo struct {
 	SwitchoverProgress *SwitchoverProgress `json:"switchoverProgress,omitempty"`
 	// Connections has the keeper's logins at other DBs as the replication role.
 	Connections ConnectionTests `json:"connections,omitzero"`
+	// AwaitsReadLease reports that the keeper knows directClients, and delays a promotion for it (protocol.md L10).
+	AwaitsReadLease bool `json:"awaitsReadLease,omitempty"`
 	// Environment is nil if the keeper doesn't check its environment.
 	Environment *EnvironmentReport `json:"environment,omitempty"`
 	// UpgradeProgress is the last part of an upgrade that the keeper has done.
@@ -270,6 +272,8 @@ type PostgresState struct {
 	ServerVersion BinaryVersion `json:"serverVersion,omitzero"`
 	// Primary reports that pg_is_in_recovery() is false.
 	Primary bool `json:"primary,omitempty"`
+	// ReadLease reports that the instance's configuration turns the read lease on. It is informational.
+	ReadLease bool `json:"readLease,omitempty"`
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a
 	// standby whose receiver has lost its master is final.
 	ReceiverUp bool `json:"receiverUp,omitempty"`

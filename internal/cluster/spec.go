@@ -41,6 +41,7 @@ type Spec struct {
 	SyncLogicalSlotsOnDemand *bool         `json:"syncLogicalSlotsOnDemand,omitempty"`
 	FastFailover             *bool         `json:"fastFailover,omitempty"`
 	LeaseGrants              *bool         `json:"leaseGrants,omitempty"`
+	DirectClients            *bool         `json:"directClients,omitempty"`
 	SilenceTimeout           *Duration     `json:"silenceTimeout,omitempty"`
 	MinFreeDiskSpace         *uint16       `json:"minFreeDiskSpace,omitempty"`
 	MaxBaseBackupRate        *uint32       `json:"maxBaseBackupRate,omitempty"`
@@ -86,6 +87,7 @@ type Settings struct {
 	SyncLogicalSlotsOnDemand         bool
 	FastFailover                     bool
 	LeaseGrants                      bool
+	DirectClients                    bool
 	SilenceTimeout                   Duration // 0: see EffectiveSilenceTimeout
 	MinFreeDiskSpace                 uint16   // percent
 	MaxBaseBackupRate                uint32   // MiB/s; 0: no limit

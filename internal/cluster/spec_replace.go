@@ -22,6 +22,7 @@ type protection struct {
 var protections = []protection{
 	{field: "synchronousReplication", companions: []string{"minSynchronousStandbys", "maxSynchronousStandbys"}},
 	{field: "syncLogicalSlots", companions: []string{"syncLogicalSlotsOnDemand"}},
+	{field: "directClients"},
 	{field: "pgHBA"},
 	{field: "defaultSUReplAccessMode"},
 	{parameter: "ssl", prefix: "ssl_"},

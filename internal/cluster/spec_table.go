@@ -354,6 +354,15 @@ var specTable = []specRow{
 			"the store is unreachable.",
 	},
 	{
+		path:         "directClients",
+		defaultValue: false,
+		extension:    true,
+		page:         "operations/proxy.md#clients-that-bypass-the-proxies",
+		description: "Whether a replaced master is also kept from answering clients that bypass the proxies. It needs " +
+			"synchronousReplication. Reads then wait whenever commits have waited for 2 s, except those of superusers, " +
+			"and the failover of a killed master takes up to 2.5 s.",
+	},
+	{
 		path:         "silenceTimeout",
 		defaultValue: Duration{},
 		bounds:       durationRange{min: time.Second, max: year, zeroDisables: true},

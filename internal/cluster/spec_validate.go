@@ -70,6 +70,13 @@ func (s *Spec) validateChange(previous *Spec) error {
 		return err
 	}
 
+	// A new cluster that doesn't mention synchronousReplication gets it. A program of 0.17 may have turned it off.
+	isAsynchronous := !set.SynchronousReplication && (previous != nil || s.SynchronousReplication != nil)
+	if set.DirectClients && isAsynchronous && (old.SynchronousReplication || !old.DirectClients) {
+		return errors.New("directClients needs synchronousReplication, because only a confirmation by the standbys " +
+			"shows a master that it has not been replaced; turn that on, or set directClients to false")
+	}
+
 	values, oldValues := reflect.ValueOf(set), reflect.ValueOf(old)
 	for i, row := range topLevelRows {
 		if row.bounds == nil || values.Field(i).Equal(oldValues.Field(i)) {

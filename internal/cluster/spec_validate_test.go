@@ -54,6 +54,12 @@ func TestValidate(t *testing.T) {
 			"maxSynchronousStandbys must be greater or equal to minSynchronousStandbys",
 		},
 		{`{"initMode":"new","minSynchronousStandbys":0}`, ""},
+		{`{"initMode":"new","directClients":true}`, ""},
+		{
+			`{"initMode":"new","directClients":true,"synchronousReplication":false}`,
+			"directClients needs synchronousReplication, because only a confirmation by the standbys shows a master that " +
+				"it has not been replaced; turn that on, or set directClients to false",
+		},
 		{`{}`, "initMode undefined"},
 		{`{"additionalMasterReplicationSlots":["A"]}`, "initMode undefined"},
 		{`{"initMode":"new","additionalMasterReplicationSlots":["a_1","A"]}`, `wrong replication slot name: "A"`},

@@ -21,6 +21,16 @@ const (
 	minClockMargin = 500 * time.Millisecond
 )
 
+// The read lease of directClients (protocol.md L9). Safety depends on these too.
+const (
+	// ReadLease is how long a master answers after it has written a record that its listed standbys have confirmed. The
+	// commit guard has the same constant.
+	ReadLease = 2 * time.Second
+
+	// ReadLeaseWait is how long after its last confirmation a standby is not promoted: ReadLease and its ClockMargin.
+	ReadLeaseWait = ReadLease + minClockMargin
+)
+
 // ClockMargin returns how much two clocks may diverge over d, with a reserve (protocol.md C2).
 func ClockMargin(d time.Duration) time.Duration { return max(minClockMargin, d/20) }
 

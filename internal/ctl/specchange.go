@@ -182,6 +182,11 @@ func warnOfSpecChange(e *env, cd *cluster.ClusterData, after cluster.Settings) {
 		e.warnf("with minSynchronousStandbys 0, commits that are made without a standby are lost if the master is lost")
 	}
 
+	if after.DirectClients && !before.DirectClients {
+		e.warnf(`with directClients, reads wait whenever commits have waited for %s; `+
+			`"stolonctl status" says when it is in force`, cluster.ReadLease)
+	}
+
 	surplus := len(cd.DBs) - 1 - int(after.MaxStandbysPerSender)
 	if surplus > 0 && after.MaxStandbysPerSender < before.MaxStandbysPerSender {
 		e.warnf("with maxStandbysPerSender %d, up to %d of the standbys are stopped and removed from the cluster",

@@ -71,8 +71,8 @@ var statusProblems = []Definition{
 	{
 		Name: "ProxyExcluded", Code: "proxy-excluded", Class: ClassProblem, Severity: Warning,
 		Text: "pgHBA admits the addresses of other proxies, and not this one's",
-		Message: "Proxy {proxy} connects from {address}. pgHBA doesn't admit user {user} to database {database} from " +
-			"there, although it does through other proxies.",
+		Message: "Proxy {proxy} connects from {address}. pgHBA has a line for \"{database} {user}\" that admits other " +
+			"proxies, but none for that address.",
 		Params: []string{"proxy", "address", "user", "database"},
 		Remedy: []Action{{Do: "add that address to pgHBA", Command: "stolonctl edit"}},
 	},
@@ -95,6 +95,12 @@ var statusProblems = []Definition{
 		Text:    "another minor release of PostgreSQL is installed than the one that runs",
 		Message: "Keeper {keeper} runs PostgreSQL {running}, but {installed} is installed, and waits for a restart.",
 		Params:  []string{"keeper", "running", "installed"},
+	},
+	{
+		Name: "DirectClientsUnprotected", Code: "direct-clients-unprotected", Class: ClassProblem, Severity: Warning,
+		Text:    "directClients is set, but something that it needs is missing",
+		Message: "Despite directClients, a replaced master may answer clients that bypass the proxies: {why}.",
+		Params:  []string{"why"},
 	},
 	{
 		Name: "NoCommitGuard", Code: "no-commit-guard", Class: ClassProblem, Severity: Warning,

@@ -123,6 +123,7 @@ const (
 	InodesRunOut               Code = "inodes-run-out"
 	CertificateExpires         Code = "certificate-expires"
 	UpdatePending              Code = "update-pending"
+	DirectClientsUnprotected   Code = "direct-clients-unprotected"
 	NoCommitGuard              Code = "no-commit-guard"
 	LoginsFail                 Code = "logins-fail"
 	WALMissing                 Code = "wal-missing"

@@ -71,6 +71,7 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 
 	observed := s.Instance
 	response.RunsMaster = observed.Running && observed.DBUID == request.Master && s.Stored.DB.Holds(observed.DBUID)
+	response.ReadLeaseEnded = request.Master != "" && s.State.WithoutReadLease == request.Master
 	return response
 }
 
@@ -116,8 +117,8 @@ func (g *grantor) Until(exempt string) mono.Time {
 	return g.ledger.UntilExcept(exempt)
 }
 
-// servingProxies returns grant.Ledger.ServingProxies.
-func (g *grantor) servingProxies() []string {
+// ServingProxies returns grant.Ledger.ServingProxies.
+func (g *grantor) ServingProxies() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.ledger.ServingProxies(g.clock())

@@ -207,7 +207,7 @@ func (w *wiring) addMasterWatch() {
 
 func (w *wiring) addGrantor() {
 	w.grantor = newGrantor(w.opts, w.snapshots)
-	w.sources.ServingProxies = w.grantor.servingProxies
+	w.sources.ServingProxies = w.grantor.ServingProxies
 	w.sources.ServiceEnd = w.grantor.serviceEnd
 	w.run(true, w.grantor.run)
 }
@@ -417,6 +417,7 @@ func (w *wiring) addExecutor(published mono.Signal) {
 		Credentials:        w.credentials,
 		Grants:             w.grantor,
 		Archiver:           w.archiver,
+		DialPeer:           o.DialPeer,
 		Cluster:            w.reader,
 		Publisher:          w.publisher,
 		Monitor:            w.monitor,

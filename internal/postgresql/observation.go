@@ -50,6 +50,9 @@ type Observation struct {
 	Recovered bool
 	// AdvancedAt is when recovery last got further than before; zero if it never has.
 	AdvancedAt mono.Time
+	// ReplayedAt is when a sample first showed the present TimelineID and Replayed of this Incarnation. It is At unless
+	// Queried is true.
+	ReplayedAt mono.Time
 	// Progress increases whenever a recovery that the keeper waits for advances. It never decreases while the keeper runs.
 	Progress uint64
 	// LacksWAL reports that a standby has waited for some seconds for WAL without which it can't become consistent. It is
@@ -89,6 +92,9 @@ type Followers struct {
 	// Confirmed is the position up to which the primary and all its synchronous standbys have flushed the WAL, or 0 if
 	// one of them is not connected. It never exceeds Sample.Position.
 	Confirmed wal.LSN
+	// UnconfirmedSince is since when Confirmed has not advanced, although a synchronous standby lacks WAL or is not
+	// connected. Otherwise it is zero. It remains while the primary doesn't answer.
+	UnconfirmedSince mono.Time
 	// Acknowledged is the position up to which clients' commits return. It equals Confirmed, unless CommitsAwaitReplay
 	// is true: it is then the position that all synchronous standbys have replayed.
 	Acknowledged wal.LSN

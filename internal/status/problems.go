@@ -67,6 +67,7 @@ var checks = []check{
 	{normal, fromState, ofCluster(certificateProblems)},
 	{normal, fromState, ofEachKeeper(pendingUpdate)},
 	{normal, fromState, ofEachKeeper(missingCommitGuard)},
+	{normal, fromState, ofCluster(unprotectedDirectClients)},
 
 	{normal | initializing | upgrading, fromLeader, ofCluster(publishedByLeader)},
 

@@ -126,6 +126,7 @@ func TestReferencePageHasTheJSONFields(t *testing.T) {
 	// The rows of these fields list their values.
 	valueTypes := map[string]string{
 		"outage": "Outage", "switchover": "SwitchoverPhase", "verdicts": "Verdicts", "cooldowns": "CooldownCause",
+		"directClients": "DirectClients",
 	}
 	// The records of a pause and a schedule are printed whole. The page omits these fields, so they are not stable.
 	unstable := []string{"id", "clusterUID", "master", "discardUnreplicated"}

@@ -69,6 +69,12 @@ var scenarios = []struct {
 			s.Proxies[uid] = proxy
 		}
 	}},
+	{"direct_clients_with_earlier_builds", status.Healthy, func(s *fixture) {
+		s.Data.Cluster.Spec.DirectClients = new(true)
+		info := s.Keepers["keeper0"]
+		info.AwaitsReadLease, info.Checkup = true, &cluster.Checkup{CommitGuard: true}
+		s.Keepers["keeper0"] = info
+	}},
 	{"switchover_prepares", status.Healthy, func(s *fixture) {
 		s.Switchover = &cluster.Switchover{Master: "db0", Target: "db1", Phase: cluster.Preparing}
 	}},

@@ -54,7 +54,8 @@ type Status struct {
 	// Switchover is the phase of the switchover in progress.
 	Switchover cluster.SwitchoverPhase `json:"switchover,omitempty"`
 	// StandbyCluster reports that the master is itself a standby of an external primary.
-	StandbyCluster bool `json:"standbyCluster,omitempty"`
+	StandbyCluster bool          `json:"standbyCluster,omitempty"`
+	DirectClients  DirectClients `json:"directClients,omitempty"`
 	// Upstream is nil unless this is a standby cluster.
 	Upstream *Upstream `json:"upstream,omitempty"`
 	// Token is the token with which the other site is promoted, after this cluster was demoted.
@@ -118,7 +119,9 @@ func Build(in Input) Status {
 	b := newBuilder(in)
 	st := &b.status
 
+	st.DirectClients = b.directClients()
 	st.Failover = b.failover()
+	st.Failover.Text += b.describeDirectClients()
 	st.Upstream = b.upstream()
 	st.RetainedWAL = b.retainedWAL()
 	st.Problems = findProblems(b)

@@ -260,7 +260,8 @@ func impairs(p event.Problem) bool {
 	concernsSuccessor := p.Code == event.CollationMismatch || p.Code == event.ParameterMismatch ||
 		p.Code == event.StandbyCannotServe
 	isInferred := p.Code == event.ProxyExcluded // from addresses that a NAT may change
-	if p.Severity == event.Note || p.Code == event.NoCommitGuard || concernsConsumer || concernsSuccessor || isInferred {
+	endsWithRestart := p.Code == event.NoCommitGuard || p.Code == event.DirectClientsUnprotected
+	if p.Severity == event.Note || endsWithRestart || concernsConsumer || concernsSuccessor || isInferred {
 		return false
 	}
 	return p.Code != event.CertificateExpires || p.Severity == event.Critical

@@ -28,7 +28,8 @@ import (
 // The checks use the clients' observations, SQL and the data directories, but not stolon's own verdict:
 //
 //   - Safety. The master has every row that was acknowledged or read through a proxy, except after an asynchronous
-//     failover. All instances have the same rows, and amcheck passes on each.
+//     failover. All instances have the same rows, and amcheck passes on each. With directClients, what clients read and
+//     write without a proxy is linearizable.
 //   - Liveness. Clients are served again within a limit that derives from the timeouts, and all keepers stream again
 //     without an operator. A base backup needs a reason.
 //   - Rate. After each recovery, clients commit at 60 % or more of their earlier rate.

@@ -24,6 +24,7 @@ type symptom string
 const (
 	lostCommit    symptom = "safety, lost commit"
 	lostRead      symptom = "safety, lost row that was read"
+	staleRow      symptom = "safety, stale read"
 	differentRows symptom = "safety, instances differ"
 	corruption    symptom = "safety, amcheck"
 	outage        symptom = "liveness, outage"
@@ -72,6 +73,7 @@ func (x *trial) checkData() {
 		}
 	}
 	x.checkSurvival(lostRead, read, written)
+	x.checkLinearizability(written)
 
 	x.clients.setPaused(true)
 	defer x.clients.setPaused(false)

@@ -29,9 +29,10 @@ const (
 // clients are a writer, a reader and two cancelling writers for each proxy, and what they have observed. While the
 // cluster is a standby cluster, one writer commits on its primary instead.
 type clients struct {
-	cluster       *chaosCluster
-	primaryWriter *harness.Writer // nil unless the cluster began as a standby cluster
-	readOnly      atomic.Bool     // the cluster is a standby cluster
+	cluster *chaosCluster
+	// primaryWriter bypasses the proxies. It is nil unless the cluster has directClients, or began as a standby cluster.
+	primaryWriter *harness.Writer
+	readOnly      atomic.Bool // the cluster is a standby cluster
 	paused        atomic.Bool
 	workloadRows  atomic.Int64 // the number of rows that workloads and cancelling writers have begun to write
 	cancellations atomic.Int64 // the number of cancel requests that have been delivered
@@ -40,6 +41,7 @@ type clients struct {
 	acknowledged map[int]time.Time // the rows of workloads and cancelling writers
 	read         map[int]time.Time // when each row was first read
 	readTimes    []time.Time       // of the answers of a standby cluster
+	staleReads   []staleRead
 }
 
 func startClients(cl *chaosCluster) *clients {
@@ -53,6 +55,9 @@ func startClients(cl *chaosCluster) *clients {
 	}
 
 	c.startCancellers()
+	if cl.choices.isOn(dimDirect) {
+		c.startDirectClients()
+	}
 
 	for _, p := range cl.Proxies {
 		reader := &session{connInfo: asApp(p.SQL()).ConnInfo()}

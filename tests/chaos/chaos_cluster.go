@@ -120,6 +120,9 @@ func (cl *chaosCluster) spec() harness.Spec {
 		spec["minSynchronousStandbys"] = least
 		spec["maxSynchronousStandbys"] = most
 	}
+	if c.isOn(dimDirect) {
+		spec["directClients"] = true
+	}
 	if c[dimMaxLag] == "1GB" {
 		spec["maxStandbyLag"] = 1 << 30
 	}

@@ -29,6 +29,7 @@ const (
 	dimTablespace  = "tablespace"
 	dimTLS         = "tls"
 	dimLogical     = "logical"
+	dimDirect      = "direct-clients"
 
 	dimWorkload  = "workload"
 	dimCondition = "condition"
@@ -72,6 +73,7 @@ var clusterDimensions = []dimension{
 	{dimTablespace, "the workload's tables are in a tablespace", weights{off: 2, on: 1}},
 	{dimTLS, "clients and instances require TLS", weights{off: 2, on: 1}},
 	{dimLogical, "logical replication from and to the cluster", weights{off: 1, on: 1}},
+	{dimDirect, "directClients, with clients that bypass the proxies", weights{off: 2, on: 1}},
 }
 
 // trialDimensions are drawn for each event.
@@ -167,6 +169,8 @@ func (c choices) isPossible() bool {
 	case c.isOn(dimRemoteApply) && most == 0:
 		return false
 	case c[dimLogical] == on && c.isStandbyCluster():
+		return false
+	case c[dimDirect] == on && (most == 0 || c.isStandbyCluster()):
 		return false
 	case c[dimCondition] == failingArchive && !c.isOn(dimArchive):
 		return false

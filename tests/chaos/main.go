@@ -38,6 +38,7 @@ var (
 	interval    = flag.Duration("interval", time.Minute, "soak: time between faults; the cluster recovers first anyway")
 	lasting     = flag.Duration("lasts", 0, "measure: replaces the duration of faults that have a fixed one")
 	synchronous = flag.Bool("sync", false, "measure: use synchronous replication, as the other modes do")
+	hostList    = flag.Bool("host-list", false, "measure: with -sync, set directClients, and bypass stolon's proxies")
 	inUse       = flag.Bool("in-use", false, "measure: add pgbench, 60 databases and 300 idle sessions")
 	onDisk      = flag.Bool("disk", false, "measure: verify that PostgreSQL and etcd flush to a disk; allows power-cut")
 	proxyCount  = flag.Int("proxies", hostCount, "measure: number of stolon's proxies; only the first three have clients")

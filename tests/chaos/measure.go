@@ -72,6 +72,9 @@ type siteRunner func(f fault, use func(*site)) (exitStatus int)
 
 func onNewSite(f fault, use func(*site)) int {
 	spec := harness.Spec{"synchronousReplication": *synchronous}
+	if *hostList {
+		spec["directClients"] = true
+	}
 	if *inUse {
 		spec["pgParameters"] = harness.FullUsage.Parameters()
 	}
@@ -88,8 +91,10 @@ func onNewSite(f fault, use func(*site)) int {
 			s.requireDurability()
 		}
 
-		s.addRoute("", s.manager.proxies()...)
-		if isPatroni() && !f.measuredByRate { // the rate of open sessions doesn't depend on the route
+		if !*hostList {
+			s.addRoute("", s.manager.proxies()...)
+		}
+		if *hostList || isPatroni() && !f.measuredByRate { // the rate of open sessions doesn't depend on the route
 			s.addRoute(", host list", harness.HostList(s.manager.instances()...))
 		}
 		use(s)

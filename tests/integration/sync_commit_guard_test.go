@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -91,10 +90,7 @@ func (b backend) hasHandledSignals() bool {
 // wantError waits for the result of a statement.
 func (b backend) wantError(statement string, result <-chan error, code string) {
 	b.n.t.Helper()
-	err := <-result
-	if reply, ok := errors.AsType[*pgconn.PgError](err); !ok || reply.Code != code {
-		b.n.t.Errorf("%s: got %v, want the error %s", statement, err, code)
-	}
+	wantCode(b.n.t, statement, <-result, code)
 }
 
 // wantCancellable runs a statement that never ends, and cancels it once the condition holds.

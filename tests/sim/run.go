@@ -177,6 +177,7 @@ func (r run) injectFaults() {
 		})
 	}
 
+	defer faults.ServeDirectClients(r.w)()
 	nemesis := faults.NewNemesis(r.w, r.check, "faults")
 	switch r.w.Config.Profile {
 	case world.Upgrade:

@@ -234,7 +234,8 @@ networkPolicy:
   # is restricted but the keepers' peer port. With true, all pods admit only each other and the peers below. With false
   # there is no policy.
   enabled: null
-  # Who may bypass the proxies and connect to the keepers' PostgreSQL. Their writes may be lost in a failover.
+  # Who may bypass the proxies and connect to the keepers' PostgreSQL. In a synchronous cluster this also sets
+  # clusterSpec.directClients, unless you do. Without that field, an old master may answer them after a failover.
   directClients: []
   # With true: who may connect to the proxies. Default: all pods of the namespace. For the namespace "shop":
   # [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}]

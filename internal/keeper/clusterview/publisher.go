@@ -159,7 +159,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	info.BaseBackup = nil
 	info.Progress = 0
 	if info.Checkup != nil {
-		info.Checkup = &cluster.Checkup{CommitGuard: info.Checkup.CommitGuard}
+		info.Checkup = &cluster.Checkup{CommitGuard: info.Checkup.CommitGuard, ReadLease: info.Checkup.ReadLease}
 	}
 	info.MasterPosition = nil
 	info.Retention = cluster.Retention{}

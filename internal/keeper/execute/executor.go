@@ -35,6 +35,7 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/peer"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -60,6 +61,8 @@ type Roles struct {
 // Grants is the record of the grants that the keeper has given to proxies (protocol.md L4, L5). exempt is the UID of a
 // DB whose grants don't count, or "".
 type Grants interface {
+	// ServingProxies returns the proxies that state that they have a lease, and serve clients.
+	ServingProxies() []string
 	// SetBecomingMaster refuses all grants for other masters while it is set.
 	SetBecomingMaster(becoming bool)
 	// Until returns when no proxy can have a lease any more.
@@ -88,6 +91,7 @@ type Options struct {
 	Credentials   Credentials
 	Grants        Grants
 	Archiver      Archiver
+	DialPeer      peer.DialFunc
 
 	Cluster   *clusterview.Reader
 	Publisher *clusterview.Publisher

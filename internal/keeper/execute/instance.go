@@ -139,6 +139,7 @@ func (i *instance) launch(ctx context.Context, run reconcile.Run) error {
 		}
 	}()
 	i.resetInstance()
+	i.memory.apply(reconcile.MayGetReadLease(run))
 	i.monitor.Record(monitor.Starting{})
 
 	in := i.inputs.latest()
@@ -182,7 +183,7 @@ func (i *instance) removeIncompleteRecord(ctx context.Context, history []cluster
 // stop executes reconcile.Stop.
 func (i *instance) stop(ctx context.Context, step reconcile.Stop) error {
 	i.log.Info("stopping postgres", zap.Stringer("why", step.Reason))
-	i.memory.apply(reconcile.StopBegun(step, time.Time{}))
+	i.memory.apply(reconcile.StopBegun(step, time.Now()))
 	defer i.resetInstance()
 
 	switch step.Method {

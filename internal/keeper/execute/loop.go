@@ -21,7 +21,7 @@ const (
 	// waitInterval is how soon a reconcile.Wait is checked again.
 	waitInterval = 100 * time.Millisecond
 
-	// fallbackTimeout is how long the store is awaited before reconcile.WithoutStore applies.
+	// fallbackTimeout is how long the store is awaited before reconcile.WithoutStore or StopIfIsolated applies.
 	fallbackTimeout = time.Second
 
 	minStepBackoff = 200 * time.Millisecond
@@ -82,6 +82,9 @@ func (l *loop) run(ctx context.Context) {
 
 		l.liveness.Beat(l.reader.MaxIterationTime())
 		delay = l.converge(ctx)
+		if untilIsolated := l.clock.Until(reconcile.IsolationDeadline(l.inputs.latest())); untilIsolated > 0 {
+			delay = min(delay, untilIsolated)
+		}
 		l.liveness.Beat(delay)
 	}
 }
@@ -151,8 +154,12 @@ func (l *loop) decide(ctx context.Context) (decision, bool) {
 	}
 
 	d := decision{in: in, step: reconcile.Next(in)}
-	if d.step.Traits().Class.NeedsFreshRead() {
-		if d, err = l.decideOnFreshRead(ctx, d); err != nil {
+	fallback := reconcile.StopIfIsolated(in, len(l.grants.ServingProxies()) > 0)
+	if fallback == nil {
+		fallback = reconcile.WithoutStore(in, d.step)
+	}
+	if d.step.Traits().Class.NeedsFreshRead() || fallback != nil {
+		if d, err = l.decideOnFreshRead(ctx, d, fallback); err != nil {
 			if ctx.Err() == nil {
 				l.transitions.LogTransition("store", "down", zap.ErrorLevel,
 					"store unreachable, leaving the instance as it is", zap.Error(err))
@@ -167,10 +174,10 @@ func (l *loop) decide(ctx context.Context) (decision, bool) {
 	return d, true
 }
 
-// decideOnFreshRead repeats a decision that was made on the cached cluster data (protocol.md C6).
-func (l *loop) decideOnFreshRead(ctx context.Context, cached decision) (decision, error) {
+// decideOnFreshRead repeats a decision that was made on the cached cluster data (protocol.md C6). fallback, unless it
+// is nil, is the step if the store doesn't answer.
+func (l *loop) decideOnFreshRead(ctx context.Context, cached decision, fallback reconcile.Step) (decision, error) {
 	readCtx := ctx
-	fallback := reconcile.WithoutStore(cached.in, cached.step)
 	if fallback != nil {
 		var cancel context.CancelFunc
 		readCtx, cancel = context.WithTimeout(ctx, fallbackTimeout)
@@ -203,6 +210,7 @@ func (l *loop) nextPhase(completed decision) (decision, bool) {
 	}
 
 	latest.Observed.Slots = in.Observed.Slots // only an inspection lists them
+	in.Now = latest.Now
 	in.Observed = latest.Observed
 	in.State = latest.State
 	step, promotes := reconcile.Next(in).(reconcile.Promote)

@@ -18,6 +18,7 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
+	"stolon/internal/peer"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -38,6 +39,7 @@ type promoter struct {
 	process interface {
 		recoveryWaker
 		Reload(ctx context.Context, c conf.Config) error
+		TerminateWALReceiver(pid int)
 		Promote(ctx context.Context) error
 	}
 	sql     catchUpClient
@@ -46,6 +48,7 @@ type promoter struct {
 		HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	}
 	credentials Credentials
+	dialPeer    peer.DialFunc // may be nil
 
 	instance interface {
 		stop(ctx context.Context, step reconcile.Stop) error
@@ -74,6 +77,8 @@ func (p *promoter) promote(ctx context.Context, in reconcile.Input, step reconci
 	switch step.Phase {
 	case reconcile.AwaitLastWAL:
 		p.awaitLastWAL(ctx)
+	case reconcile.Detach:
+		return p.detach(ctx, step.DB)
 	case reconcile.CreateSlots:
 		slotsCtx, cancel := context.WithTimeout(ctx, promotionSlotsTimeout)
 		defer cancel()
@@ -87,6 +92,8 @@ func (p *promoter) promote(ctx context.Context, in reconcile.Input, step reconci
 		return p.replayArchive(ctx, in, step)
 	case reconcile.Replay:
 		return p.replay(ctx, in, step)
+	case reconcile.AwaitReadLease:
+		return p.awaitReadLease(ctx, in, step.DB)
 	case reconcile.CreateTimeline:
 		return p.createTimeline(ctx, in, step.DB)
 	}
@@ -120,8 +127,8 @@ func (p *promoter) catchUp(ctx context.Context, in reconcile.Input, step reconci
 		address: net.JoinHostPort(step.DB.Status.ListenAddress, step.DB.Status.Port),
 		clock:   p.clock,
 		log:     p.log,
-		streamFrom: func(ctx context.Context, peer *cluster.DB) error {
-			return p.reloader.reload(ctx, reconcile.FetchFrom(in, step.DB, peer), true)
+		streamFrom: func(ctx context.Context, from *cluster.DB) error {
+			return p.reloader.reload(ctx, reconcile.FetchFrom(in, step.DB, from), true)
 		},
 		fetched: func(what string) { p.history.Add(event.FetchedWAL, what) },
 	}

@@ -19,6 +19,10 @@ func (r *rejoiner) recordCrash(ctx context.Context, in reconcile.Input, step rec
 		return ctx.Err()
 	}
 
+	if readErr == nil { // that call has ended the orphaned backends
+		r.memory.apply(reconcile.OwnReadLeaseEnded(in.Stored.DB.UID))
+	}
+
 	redo := in.Observed.Redo
 	if readErr != nil {
 		readErr = fmt.Errorf("find the end of the crashed primary's WAL: %w", readErr)

@@ -92,7 +92,7 @@ func (w *wiring) createInstanceUnits() {
 
 func (w *wiring) newPromoter() *promoter {
 	return &promoter{
-		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, credentials: w.Credentials,
+		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, credentials: w.Credentials, dialPeer: w.DialPeer,
 		instance: w.instance, reloader: w.reloader, slots: w.slots, walFetcher: w.walFetcher, timelines: w.timelines,
 		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, memory: w.Memory,
 		history: w.Progress.History, log: w.log, clock: w.clock,

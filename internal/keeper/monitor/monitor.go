@@ -40,6 +40,7 @@ const (
 	// with urgentPollInterval.
 	promotionPollTimeout = 2 * time.Second
 	// syncPollInterval is the sampling interval of a primary with synchronous standbys, any of which may stall.
+	// With directClients it is also that of a standby, whose promotion waits from the sample that shows its last record.
 	syncPollInterval = 500 * time.Millisecond
 )
 
@@ -267,6 +268,7 @@ func (m *Monitor) record(o *postgresql.Observation, list conf.SyncList) {
 	}
 	o.InSync = m.sync.observe(*o, list)
 	_, o.Confirmed = slowestSyncStandby(&o.Sample, flushPosition)
+	o.UnconfirmedSince = unconfirmedSince(m.latest, *o)
 	o.Acknowledged = acknowledgedPosition(&o.Sample)
 	o.Unverified = m.sync.unverified
 	o.NoSender = m.followers.noSender(*o, view.DB(), view.Settings().SleepInterval.Duration)
@@ -276,6 +278,7 @@ func (m *Monitor) record(o *postgresql.Observation, list conf.SyncList) {
 	o.Latencies = m.latency.observe(*o)
 
 	o.AdvancedAt = m.progress.observe(*o)
+	o.ReplayedAt = replayedAt(m.latest, *o)
 	o.Progress = m.progress.count
 	o.LacksWAL = m.progress.lacksWAL(*o)
 	o.ReplayStuck = m.stuck.observe(*o)

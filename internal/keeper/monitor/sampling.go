@@ -62,6 +62,9 @@ func (s *pollSchedule) next(view clusterview.View, o postgresql.Observation, now
 	if o.Primary && (o.SyncNames != "" || view.Settings().Synchronous()) {
 		interval = min(interval, syncPollInterval)
 	}
+	if view.Settings().DirectClients {
+		interval = min(interval, syncPollInterval)
+	}
 	if awaitsCatchUp(view.DB(), o) {
 		interval = min(interval, catchUpPollInterval)
 	}

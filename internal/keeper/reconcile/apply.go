@@ -65,6 +65,12 @@ func (r Inspected) Record(s *State) {
 		r.applyCrash(s)
 	}
 	r.updateRestoreStalled(s)
+	switch {
+	case !observed.Running && observed.State == postgresql.ShutDown: // the state of a standby is ShutDownInRecovery
+		s.WithoutReadLease = r.Stored.DB.UID
+	case observed.Running && s.Applied == nil: // someone else has started it
+		s.WithoutReadLease = ""
+	}
 
 	switch {
 	case !observed.Running:

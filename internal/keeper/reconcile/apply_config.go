@@ -10,6 +10,8 @@ import (
 // ReloadBegun means that the instance is about to be reloaded.
 func ReloadBegun(run Run) Result {
 	return func(s *State) {
+		MayGetReadLease(run)(s)
+
 		// Once a parameter may have changed, another restart can help again.
 		applied := s.Applied
 		isKnown := applied != nil && applied.ListState == conf.ListActive

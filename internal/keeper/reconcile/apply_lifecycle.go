@@ -28,6 +28,9 @@ func Started(run Run, now mono.Time) Result {
 		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListActive}
 		s.recordHBA(run)
 		s.UsersLockedOut = run.UsersLockedOut
+		if run.Mode == conf.Primary && run.UsersLockedOut { // a start first ends the processes of the previous server
+			s.WithoutReadLease = run.DB.UID
+		}
 		s.activateSyncList(run) // the list is in effect before the first connection; but see mayIgnoreFirstList
 		s.ListProof = proofAfterStart(s.SyncList.Names)
 	}
@@ -95,6 +98,10 @@ func StopBegun(step Step, wallTime time.Time) Result {
 		switch step := step.(type) {
 		case StopForSwitchover:
 			s.StopCause = StoppedForSwitchover
+		case Stop:
+			if step.Isolated {
+				s.beginOutage(Outage{Code: event.PostgresRestarted, Cause: step.String(), Since: wallTime})
+			}
 		case Restart:
 			s.beginOutage(Outage{Code: event.PostgresRestarted, Cause: step.String(), Since: wallTime})
 			s.RestartedForLogins = s.RestartedForLogins || step.LoginsBroken

@@ -23,6 +23,8 @@ type Input struct {
 	PauseID    string
 	Operations cluster.Operations
 	Records    Records
+	// UpToDateAt is when the store last accepted a heartbeat, or zero.
+	UpToDateAt mono.Time
 
 	// Observed is the monitor's latest observation of the instance.
 	Observed postgresql.Observation

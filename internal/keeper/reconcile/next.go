@@ -114,13 +114,13 @@ func awaitRegistration(in Input, db *cluster.DB) Step {
 func stop(in Input, why Reason) Stop {
 	switch {
 	case in.State.StopCause == StoppedForSwitchover:
-		return Stop{why, FinishShutdown}
+		return Stop{Reason: why, Method: FinishShutdown}
 	case in.Stored.Origin.ClusterUID != in.Data.Cluster.UID:
 		// The data belongs to a previous cluster, and the new cluster may be restored from that one's archive. The keeper
 		// keeps no backlog for a previous cluster, so PostgreSQL must archive the last WAL itself (protocol.md K18).
-		return Stop{why, StopAfterArchiving}
+		return Stop{Reason: why, Method: StopAfterArchiving}
 	default:
-		return Stop{why, StopWithoutArchiving}
+		return Stop{Reason: why, Method: StopWithoutArchiving}
 	}
 }
 

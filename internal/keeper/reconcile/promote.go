@@ -37,6 +37,9 @@ const (
 	// AwaitLastWAL waits briefly until the old master has stopped sending WAL. It is needed only under a sentinel of 0.17,
 	// which elects while clients are still writing. Every DB that has their last commits would otherwise need a resync.
 	AwaitLastWAL PromotionPhase = iota + 1
+	// Detach waits until the standby, which has no upstream by then, has no WAL receiver, and determines when the old
+	// master's read lease ends (L10). It is needed only with directClients.
+	Detach
 	// CreateSlots creates the slots of the other standbys, so that they can connect at once. It is skipped if the WAL ends
 	// inside a record at a segment boundary: the standbys would be sent that record, which keeps them from following the
 	// new timeline (protocol.md K25). prepareForClients then creates the slots after the promotion.
@@ -51,6 +54,8 @@ const (
 	ReplayArchive
 	// Replay waits until all WAL has been replayed, because PostgreSQL promotes wherever replay ends (K22).
 	Replay
+	// AwaitReadLease waits until then, or until the old master's keeper reports that all its processes have exited.
+	AwaitReadLease
 	// CreateTimeline registers the DB as a creator of the next timeline (K7), and promotes the instance.
 	CreateTimeline
 )
@@ -74,6 +79,8 @@ func promote(in Input, db *cluster.DB) Step {
 	switch {
 	case in.MayLackLastWAL() && in.Records.LeaderRuns017:
 		step.Phase = AwaitLastWAL
+	case awaitsReadLease(in, db) && progress.ReadLeaseEnd.IsZero():
+		return detach(in, db, step)
 	case progress.Completed < CreateSlots && mayCreateSlots:
 		step.Phase = CreateSlots
 		step.Slots = slots
@@ -90,6 +97,8 @@ func promote(in Input, db *cluster.DB) Step {
 		step.Target = progress.Target
 	case targetsUnreachedTimeline(in) && mayRestartOnLastTimeline:
 		return stop(in, Because("before promotion: it has not reached the timeline that it was following"))
+	case in.Now < progress.ReadLeaseEnd:
+		step.Phase = AwaitReadLease
 	default:
 		step.Phase = CreateTimeline
 	}
@@ -223,6 +232,8 @@ type PromotionProgress struct {
 	// Target is how far the running instance must replay, or nil. It is determined once, because an old master that
 	// still runs may keep sending WAL.
 	Target *ReplayTarget
+	// ReadLeaseEnd is when the old master's read lease ends. It is zero until the phase Detach has completed.
+	ReadLeaseEnd mono.Time
 	// SlotsMarkedAt is when the last MarkLostSlots ended, or zero.
 	SlotsMarkedAt mono.Time
 

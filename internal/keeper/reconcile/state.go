@@ -54,6 +54,9 @@ type State struct {
 	// UsersLockedOut reports that the primary admits no users until its synchronous standbys have caught up
 	// (protocol.md K10).
 	UsersLockedOut bool
+	// WithoutReadLease is the UID of the DB if it has run as a primary, all of its processes of that time have exited,
+	// and it has admitted no user as a primary since. Otherwise it is "" (protocol.md L10).
+	WithoutReadLease string
 	// ArchivingSuspended reports that a promotion has emptied archive_command, whatever Applied says. That lasts until
 	// clients are routed to the instance, another DB is elected, or the instance stops (protocol.md K18).
 	ArchivingSuspended bool

@@ -128,6 +128,8 @@ type (
 	Stop struct {
 		Reason
 		Method StopMethod
+		// Isolated is set by StopIfIsolated.
+		Isolated bool
 	}
 
 	// Restart announces a restart and stops the instance. The next step starts it.

@@ -119,7 +119,7 @@ func switchVersion(in Input, u *cluster.Upgrade) Step {
 	}
 
 	if in.Observed.Running {
-		return Stop{step.Reason, StopWithoutArchiving}
+		return Stop{Reason: step.Reason, Method: StopWithoutArchiving}
 	}
 	return step
 }

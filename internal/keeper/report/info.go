@@ -35,6 +35,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		CanBeMaster:             &canBeMaster,
 		CanBeSynchronousReplica: &canBeSync,
 		Peer:                    r.opts.Identity.Peer,
+		AwaitsReadLease:         true,
 		Zone:                    r.opts.Identity.Zone,
 		Priority:                r.opts.Identity.Priority,
 
@@ -245,6 +246,7 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	st.SystemID = sample.ServerSystemID
 	st.ServerVersion = sample.Version
 	st.Primary = sample.Primary
+	st.ReadLease = sample.FileParameters[conf.ReadLease] == "on"
 	st.ReceiverUp = sample.ReceiverUp
 	st.Upstream = observed.Upstream
 	st.LoginsBlocked = sample.LoginsBlocked

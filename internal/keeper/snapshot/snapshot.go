@@ -85,6 +85,7 @@ func (s Snapshot) Input(now mono.Time) reconcile.Input {
 		Switchover: s.Cluster.Switchover,
 		PauseID:    s.Cluster.PauseID(),
 		Operations: s.Cluster.Requests.Operations,
+		UpToDateAt: s.Cluster.UpToDateAt,
 		Observed:   s.Instance,
 		Stored:     s.Stored,
 		State:      s.State,

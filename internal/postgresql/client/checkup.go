@@ -13,6 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/commitguard"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
 )
 
@@ -119,11 +120,12 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, c *cluster.Checkup) error
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
 			coalesce((select setting from pg_settings where name = $2), ''),
+			exists (select from pg_settings where name = $3),
 			exists (select from pg_replication_origin where starts_with(roname, 'pgl_')),
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
 			(`+commitSettingsQuery("'off', 'local', 'false', 'no', '0'")+`), (`+commitSettingsQuery("'remote_apply'")+`)`,
-		pq.Array(cluster.CheckupSettings()), commitguard.Parameter).
-		Scan(&settings, &guard, &c.Pglogical, &c.MD5Passwords, &asyncCommits, &remoteApply)
+		pq.Array(cluster.CheckupSettings()), commitguard.Parameter, conf.ReadLease).
+		Scan(&settings, &guard, &c.ReadLease, &c.Pglogical, &c.MD5Passwords, &asyncCommits, &remoteApply)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 // Package commitguard loads the commit guard into PostgreSQL. That is a small library which keeps a cancellation from
 // ending a commit's wait for the synchronous standbys, and subscriptions and sequences from relying on what they lack
-// (protocol.md K45, K46, K50). Only code inside the server can do that, so it is written in C.
+// (protocol.md K45, K46, K50). It also has the read lease (L9). Only code inside the server can do these, so it is
+// written in C.
 //
 // Start with lib/commit_guard.c. ./build compiles it, and the keeper embeds the result.
 //

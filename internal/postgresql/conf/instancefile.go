@@ -28,7 +28,7 @@ const instancePrefix = "#instance: "
 func isInstanceParameter(name string) bool {
 	return isTLSPolicy(name) || isCertificate(name) || slices.Contains([]string{
 		"listen_addresses", SocketDirs, "archive_mode", ArchiveCommand, "archive_library",
-		SyncStandbyNames, "synchronized_standby_slots", "restart_after_crash",
+		SyncStandbyNames, "synchronized_standby_slots", "restart_after_crash", ReadLease,
 		TargetTimeline, RestoreCommand, // a promoted standby keeps these until it restarts
 	}, strings.ToLower(name))
 }

@@ -13,6 +13,8 @@ const (
 	SyncStandbyNames = "synchronous_standby_names"
 	RetryInterval    = "wal_retrieve_retry_interval"
 	TargetTimeline   = "recovery_target_timeline"
+	// ReadLease is the commit guard's parameter for directClients (protocol.md L9).
+	ReadLease = "stolon.read_lease"
 
 	applyDelay = "recovery_min_apply_delay"
 )
@@ -153,6 +155,9 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	}
 	if demotion := r.Data.Cluster.Demoted(); demotion != nil && FollowsExternal(r.DB) {
 		params[TokenParameter] = demotion.Token.String()
+	}
+	if r.settings().DirectClients { // a standby has it too, so that it is in force from the moment of a promotion
+		params[ReadLease] = "on"
 	}
 	delete(params, RestoreCommand) // only Recovery sets it (protocol.md K33)
 	if r.syncsSlots() {

@@ -50,6 +50,7 @@ var keeperOwned = map[string]string{
 	"max_replication_slots":     "maxStandbys in the cluster spec decides",
 	"max_wal_senders":           "maxStandbys and additionalWalSenders in the cluster spec decide",
 	"synchronous_standby_names": "synchronousReplication in the cluster spec decides",
+	ReadLease:                   "directClients in the cluster spec decides",
 	"allow_alter_system":        "ALTER SYSTEM would make instances differ; use pgParameters in the cluster spec",
 }
 

@@ -27,7 +27,7 @@ import (
 var (
 	short = flag.Bool("short", false, "fewer runs, keepers and data")
 	only  = flag.String("only", "", "regular expression that selects among queries, copy, logins, storm, idle, "+
-		"guard, rejoin, reinit, commands and lifecycle")
+		"guard, direct, rejoin, reinit, commands and lifecycle")
 	variants = flag.Bool("variants", false, "also PgBouncer as a daemon, and with a Unix socket to PostgreSQL")
 )
 
@@ -39,7 +39,8 @@ func main() {
 	os.Exit(harness.RunUnprivileged(func() (exitStatus int) {
 		var results table
 		subjects := []func(*harness.Script, *table){
-			measureProxy, measureStorm, measureGuard, measureStandbys, measureCommands, measureLifecycle,
+			measureProxy, measureStorm, measureGuard, measureDirectClients, measureStandbys, measureCommands,
+			measureLifecycle,
 		}
 		for _, measure := range subjects {
 			exitStatus = max(exitStatus, harness.Run(func(t *harness.Script) { measure(t, &results) }))

@@ -122,3 +122,18 @@ func TestNetworkPolicyKeepsOtherPodsAwayFromTheKeepers(t *testing.T) {
 		}
 	}
 }
+
+func TestDirectClientsSetTheirField(t *testing.T) {
+	const direct = "networkPolicy.directClients[0].podSelector.matchLabels.app=shop"
+	for values, want := range map[string]bool{
+		"":     false,
+		direct: true,
+		direct + " clusterSpec.directClients=false":          false,
+		direct + " clusterSpec.synchronousReplication=false": false,
+	} {
+		out, err := helm(t, withValues(values, "template", "db", chart)...)
+		if got := strings.Contains(out, `"directClients": true`); err != nil || got != want {
+			t.Errorf("%q: the spec has directClients: %t, want %t; error: %v", values, got, want, err)
+		}
+	}
+}

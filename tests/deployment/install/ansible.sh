@@ -175,6 +175,18 @@ check_spec() {
 	want_all_rows
 }
 
+check_direct_clients() {
+	local direct
+	direct=$(sed -E "s|@[^/]*/|@$(address db1):5433,$(address db2):5433,$(address db3):5433/|; s|'\$|\&target_session_attrs=read-write'|" <<<"$psql_command")
+	! control <<<"$direct -c 'select 1'" 2>/dev/null || die "PostgreSQL admits a client that bypasses the proxies"
+	playbook_stops "Give stolon_direct_networks" -e stolon_direct_networks=10.77.0.0/24
+	playbook --limit db1 "-e '{stolon_direct_networks: [$(address controller)/32]}'"
+	[ "$(control <<<"$direct -c 'select inet_client_addr()'")" = "$(address controller)" ] || die "the direct client isn't served"
+	[ "$(on db1 <<<'stolonctl status --format json-v2' | field directClients)" = protected ] || die "directClients isn't in force"
+	playbook --limit db1 "-e '{stolon_spec: {directClients: false}}'"
+	want_all_rows
+}
+
 check_update() {
 	local before
 	before=$(postmasters)
@@ -279,6 +291,7 @@ part_ansible() {
 	check_runs_without_restart
 	check_stopped_keeper
 	check_spec
+	check_direct_clients
 	check_update
 	check_losses
 	check_new_machines

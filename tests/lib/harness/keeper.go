@@ -258,11 +258,16 @@ func (k *Keeper) Freeze() {
 // Resume undoes Freeze.
 func (k *Keeper) Resume() {
 	k.t.Helper()
+	k.ResumePostgres()
+	k.Process.Resume()
+}
+
+// ResumePostgres undoes Freeze except for the keeper itself.
+func (k *Keeper) ResumePostgres() {
 	for _, pid := range slices.Backward(k.stopped) {
 		_ = unix.Kill(pid, unix.SIGCONT)
 	}
 	k.stopped = nil
-	k.Process.Resume()
 }
 
 // children are the processes whose parent is pid.

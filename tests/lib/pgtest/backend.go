@@ -32,6 +32,8 @@ type backend struct {
 	n        uint64
 	busy     bool          // in the middle of a statement
 	killed   chan struct{} // closed by kill
+
+	isSuperuser bool
 }
 
 // kill kills the process.
@@ -92,7 +94,7 @@ func (b *backend) run(srv *server) {
 			return
 		}
 		words := strings.Fields(string(buf[:n]))
-		if len(words) == 0 {
+		if len(words) == 0 || words[0] != "P" && !b.awaitReadLease(srv) {
 			return
 		}
 		answer := ""
@@ -140,7 +142,8 @@ func (b *backend) handshake(srv *server) bool {
 		return false
 	}
 
-	code, refusal := b.admit(srv, strings.Contains(string(parameters), "user\x00"+superuser+"\x00"))
+	b.isSuperuser = strings.Contains(string(parameters), "user\x00"+superuser+"\x00")
+	code, refusal := b.admit(srv)
 	if code != "57P03" && b.asksForPassword(srv, string(parameters)) {
 		_, _ = io.WriteString(b.conn, "R\x00\x00\x00\x08\x00\x00\x00\x03") // AuthenticationCleartextPassword
 		return false
@@ -155,7 +158,7 @@ func (b *backend) handshake(srv *server) bool {
 }
 
 // admit returns the SQLSTATE and the message with which the login is rejected. The message is "" if it is accepted.
-func (b *backend) admit(srv *server, isSuperuser bool) (code, refusal string) {
+func (b *backend) admit(srv *server) (code, refusal string) {
 	b.instance.world.mu.Lock()
 	defer b.instance.world.mu.Unlock()
 	switch {
@@ -163,7 +166,7 @@ func (b *backend) admit(srv *server, isSuperuser bool) (code, refusal string) {
 		return "57P03", "terminated"
 	case !srv.ready || srv.stopping:
 		return "57P03", "the database system is starting up or shutting down"
-	case !isSuperuser && !admitsUsers(srv.config.HBA):
+	case !b.isSuperuser && !admitsUsers(srv.config.HBA):
 		return "28000", "no pg_hba.conf entry"
 	}
 	return "", ""

@@ -52,6 +52,8 @@ type server struct {
 	testWait postgresql.TestCommitWait
 	hidden   map[int64]bool // serials of rows that are not visible yet
 	backends []*backend
+
+	readLeaseEnd time.Time
 }
 
 // A waiter is a commit that waits for standbys.

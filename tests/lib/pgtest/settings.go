@@ -31,6 +31,7 @@ type parameter struct {
 // TestConformance, or put it in the last group.
 var parameters = map[string]parameter{
 	syncNames:           {},
+	conf.ReadLease:      {},
 	"primary_conninfo":  {},
 	"primary_slot_name": {},
 	targetTimeline:      {restartOnly: true, defaultValue: "latest", values: regexp.MustCompile(`^(latest|current|\d+)$`)},

@@ -95,6 +95,8 @@ var table = []Bug{
 	{ // S1
 		"deposed-leader-writes", by(invariants.Monotonicity), when(profile(world.Partitions)), dropLeaderCondition,
 	},
+	{"no-read-lease", by(invariants.NoStaleAnswer), directClients, omitReadLease},                // L9
+	{"read-lease-not-awaited", by(invariants.NoStaleAnswer), directClients, skipWaitWhenElected}, // L10
 
 	// Failure detection.
 	{ // S3
@@ -338,6 +340,8 @@ var (
 	longProxyTimeout = set(func(c *world.Config) { c.Spec.ProxyTimeout = world.SpecDuration(12 * time.Second) })
 	shortSilence     = set(func(c *world.Config) { c.Spec.SilenceTimeout = world.SpecDuration(time.Second) })
 )
+
+var directClients = when(synchronous, withoutGrants, profile(world.Partitions), fault(faults.DirectClients))
 
 // Configure applies the bug's conditions to a configuration.
 func (b Bug) Configure(c *world.Config) error {

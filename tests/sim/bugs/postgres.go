@@ -80,6 +80,15 @@ var admitUsers = wrapInstance(func(i world.Instance) world.Instance {
 	}}
 })
 
+// omitReadLease lets a master answer without a confirmation.
+var omitReadLease = wrapInstance(func(i world.Instance) world.Instance {
+	return editedConfig{i, func(config conf.Config) conf.Config {
+		config.Parameters = maps.Clone(config.Parameters)
+		delete(config.Parameters, conf.ReadLease)
+		return config
+	}}
+})
+
 // omitPlaceholder leaves the placeholder standby out of the matching configurations, while the
 // keeper believes that it is there.
 func omitPlaceholder(matches func(conf.Config) bool) Injection {

@@ -39,6 +39,7 @@ const (
 	DegradedDisk  = "degraded-disk"
 	ClusterPause  = "cluster-pause"
 	Reinit        = "reinit"
+	DirectClients = "direct-clients"
 )
 
 const manualPromotion = "manual-promotion"
@@ -161,6 +162,12 @@ var table = []Fault{
 	{
 		Name: "mixed-versions", Weights: weights(30, 30, 30, 30, 0), Inject: changeVersion,
 		Optional: &Optional{Percent: 15, Applies: allowsMixedVersions, Configure: mixVersions},
+	},
+
+	// Clients that bypass the proxies (direct.go). This comes last, because other faults exclude it.
+	{
+		Name: DirectClients, Weights: weights(15, 15, 15, 15, 0), Inject: feignDeath,
+		Optional: &Optional{Percent: 25, Applies: allowsDirectClients, Configure: useDirectClients},
 	},
 }
 

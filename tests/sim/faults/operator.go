@@ -32,7 +32,7 @@ func changeSpec(n *Nemesis) (func(), time.Duration) {
 	config, operator := n.World.Config, n.World.Operator
 	switch n.RNG.IntN(5) {
 	case 0:
-		operator.SetSynchronous(n.RNG.Chance(60))
+		operator.SetSynchronous(n.RNG.Chance(60) || config.DirectClients())
 	case 1:
 		lo := n.RNG.IntN(2)
 		hi := max(1, lo+n.RNG.IntN(2))

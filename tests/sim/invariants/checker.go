@@ -312,6 +312,22 @@ func (c *Checker) ClientRead(client, node string, serial int64) {
 	c.durability.add(visibleCommit{Commit: commit, read: true})
 }
 
+// DirectClientAnswered implements [world.Observer].
+func (c *Checker) DirectClientAnswered(client string, by *world.Host, sent time.Time, row int64) {
+	c.w.Trace.Printf("%s got an answer from %s for row %d", client, by.Node, row)
+	commit, isCommit := c.commits.byRow(row)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if master, replaced := c.durability.successorAt(by.Keeper, sent); replaced {
+		c.Failf(NoStaleAnswer, "%s answered a request that was sent %s after %s took over",
+			by.Keeper, sent.Sub(master.tookOver), master.keeper)
+	}
+	if row != 0 && isCommit { // unlike in ClientAcked, this shows nothing about the service of the proxies
+		c.durability.add(visibleCommit{Commit: commit})
+	}
+}
+
 // ClientDisconnected implements [world.Observer].
 func (c *Checker) ClientDisconnected(client string, lastAnswer time.Time, err error) {
 	c.activity(lastAnswer, "%s was disconnected (%v)", client, err)

@@ -30,6 +30,7 @@ const (
 	WholeArchive         ID = "I18"
 	ServingMasterStays   ID = "I19"
 	CommitsResume        ID = "I20"
+	NoStaleAnswer        ID = "I21"
 	CommitReplicated     ID = "K5"
 	KeeperHonorsPause    ID = "pause"
 	PromotionAtEnd       ID = "K22"
@@ -81,6 +82,7 @@ func All() []Invariant {
 		{WholeArchive, "a standby cluster is promoted with its whole archive", false},
 		{ServingMasterStays, "a master through which clients commit is not fenced", false},
 		{CommitsResume, "commits resume during lasting faults, if any configuration allows that", false},
+		{NoStaleAnswer, "with directClients, a replaced master answers no client", false},
 		{CommitReplicated, "a synchronous commit is acknowledged only once a standby has it", false},
 		{KeeperHonorsPause, "a keeper that has acknowledged a pause leaves its instance alone", false},
 		{PromotionAtEnd, "a promotion discards no WAL that is on the instance's disk", false},

@@ -93,19 +93,13 @@ func (c *client) commitBeforeRoutes() {
 
 // writeDirectly reports whether a commit on the host's instance was acknowledged.
 func (c *client) writeDirectly(h *Host, timeout time.Duration) bool {
-	ctx, cancel := context.WithTimeout(c.w.ctx, timeout)
-	defer cancel()
-	conn, err := c.w.Network.dial(ctx, endpoint{node: c.name}, h.Node, net.JoinHostPort(h.Node, PostgresPort))
+	conn, err := c.loginDirectly(h, timeout)
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
-	conn.readTimeout = timeout
 
 	c.lastRow++
-	if pgtest.Login(conn) != nil {
-		return false
-	}
 	if response, _ := roundTrip(conn, fmt.Sprintf("I %d\n", c.lastRow)); response != "A\n" {
 		return false
 	}
@@ -178,14 +172,17 @@ func (c *client) runSession(ctx context.Context, conn net.Conn) {
 	}
 }
 
+func (c *client) nextRequest() string {
+	if !c.rng.Chance(c.writePercent) {
+		return "R\n"
+	}
+	c.lastRow++
+	return fmt.Sprintf("I %d\n", c.lastRow)
+}
+
 // query sends one request and reports whether it succeeded.
 func (c *client) query(conn net.Conn) bool {
-	request := "R\n"
-	if c.rng.Chance(c.writePercent) {
-		c.lastRow++
-		request = fmt.Sprintf("I %d\n", c.lastRow)
-	}
-	response, err := roundTrip(conn, request)
+	response, err := roundTrip(conn, c.nextRequest())
 	if err != nil {
 		c.w.observer.ClientDisconnected(c.name, c.lastAnswer, err)
 		return false

@@ -199,6 +199,9 @@ func (c *Config) UseAsynchronous() { c.Spec.SynchronousReplication = new(false) 
 // Synchronous reports whether the cluster starts with synchronous replication.
 func (c *Config) Synchronous() bool { return c.Spec.Settings().Synchronous() }
 
+// DirectClients reports whether clients bypass the proxies while faults are injected.
+func (c *Config) DirectClients() bool { return c.Spec.Settings().DirectClients }
+
 // SleepInterval returns the spec's sleepInterval, which never changes during a run.
 func (c *Config) SleepInterval() time.Duration { return c.Spec.Settings().SleepInterval.Duration }
 

@@ -90,8 +90,18 @@ func (n *Network) addFault(name string, counts map[Link]int, links []Link) (undo
 func (n *Network) Sessions(h *Host) int { return len(n.sessions(h)) }
 
 // ResetSessions resets those connections.
-func (n *Network) ResetSessions(h *Host) {
-	for _, c := range n.sessions(h) {
+func (n *Network) ResetSessions(h *Host) { reset(n.sessions(h)) }
+
+// Reset resets the connections on the links.
+func (n *Network) Reset(links ...Link) {
+	n.mu.Lock()
+	conns := n.findConns(func(c *conn) bool { return slices.Contains(links, NewLink(c.node, c.peer)) })
+	n.mu.Unlock()
+	reset(conns)
+}
+
+func reset(conns []*conn) {
+	for _, c := range conns {
 		_ = c.SetLinger(0)
 		_ = c.Close()
 	}

@@ -31,6 +31,9 @@ type Observer interface {
 	ClientAcked(client string, row int64)
 	// ClientRead is called when a client has read the newest WAL record of a node.
 	ClientRead(client, node string, serial int64)
+	// DirectClientAnswered is called when a primary has answered a client that bypasses the proxies. row is the
+	// acknowledged one, or 0 for a read.
+	DirectClientAnswered(client string, by *Host, sent time.Time, row int64)
 	// ClientDisconnected is called when a client loses a connection that last worked at lastAnswer.
 	ClientDisconnected(client string, lastAnswer time.Time, err error)
 

@@ -6,6 +6,10 @@
 {{- fail (printf "keeper.replicas is %d, so no commit would ever be acknowledged: use at least %d, or set clusterSpec.synchronousReplication to false" $keepers (add1 $standbys)) }}
 {{- end }}
 
+{{- if and .Values.networkPolicy.directClients $spec.synchronousReplication (not (hasKey $spec "directClients")) }}
+{{- $_ := set $spec "directClients" true }}
+{{- end }}
+
 {{- /* Replication slots may fill 40 % of the volume that has the WAL. */}}
 {{- $size := .Values.keeper.walStorage.size | default .Values.keeper.storage.size }}
 {{- $bytes := regexFind "[0-9.]+" $size }}

@@ -43,7 +43,7 @@ spec:
 {{- end }}
 {{- if or $isUnset (and .Values.networkPolicy.enabled .Values.networkPolicy.directClients) }}
 ---
-# Only the proxies fence an old master, so other pods must not connect to the keepers' instances.
+# Without directClients, only the proxies fence an old master, so other pods must not connect to the keepers' instances.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -49,11 +49,11 @@ type Collector struct {
 
 	schedule schedule
 	measured sizesMeasurement
-	// These are from earlier checkups. commitGuard is published even if the instance no longer answers, because stolonctl
-	// then says from it what the election may lose.
-	commitGuard bool
-	sizes       cluster.Sizes
-	asides      []cluster.Aside
+	// These are from earlier checkups. The first two are published even if the instance no longer answers, because
+	// stolonctl then says from them what the election may lose.
+	commitGuard, readLease bool
+	sizes                  cluster.Sizes
+	asides                 []cluster.Aside
 }
 
 // New returns a Collector that is not running yet.
@@ -112,11 +112,11 @@ func (c *Collector) query(ctx context.Context, began mono.Time, volumes []cluste
 	if err != nil {
 		logger.Debug("the instance did not answer the checkup", zap.Error(err))
 		c.schedule.dueAt = clock().Add(retryInterval)
-		checkup.CommitGuard = c.commitGuard
+		checkup.CommitGuard, checkup.ReadLease = c.commitGuard, c.readLease
 		return checkup
 	}
 
-	c.commitGuard = checkup.CommitGuard
+	c.commitGuard, c.readLease = checkup.CommitGuard, checkup.ReadLease
 	if measure {
 		c.sizes = checkup.Sizes
 	}

@@ -10,13 +10,14 @@
 //
 // Nothing here may raise an error or exit after a commit, which would be a PANIC.
 
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "server.h"
+#include "guard.h"
 
 static void (*next_utility)(UTILITY_ARGS);
 static void (*next_analysis)(ANALYSIS_ARGS);
@@ -26,6 +27,7 @@ static struct sigaction server_action;  // PostgreSQL's own for SIGINT
 static struct sigaction foreign_action; // the one from before hold, which an extension may have installed
 static struct sigaction termination;    // PostgreSQL's own for SIGTERM
 static volatile sig_atomic_t holding, held, held_termination;
+static volatile sig_atomic_t awaiting_lease, lease_cancelled;
 
 // A client's query is identified by its start time. These are the query whose statement has just committed, and the one
 // that was cancelled after that. Each is 0 if there is none.
@@ -33,7 +35,9 @@ static volatile int64_t committed_query, cancelled_query;
 
 static bool is_current(int64_t query) { return query && query == GetCurrentStatementStartTimestamp(); }
 
-static bool lists_standbys(void) { return SyncRepStandbyNames && *SyncRepStandbyNames; }
+bool lists_standbys(void) { return SyncRepStandbyNames && *SyncRepStandbyNames; }
+
+bool is_committing(void) { return holding; }
 
 // A transaction with NOTIFY waits for a lock after PRE_COMMIT (PreCommit_Notify in async.c), and lock_timeout or a
 // cancellation must abort it there. That is safe only during the wait itself, which a check for interrupts always
@@ -45,12 +49,19 @@ static bool awaits_lock(const ucontext_t *interrupted) {
 	return &my_wait_event_info && (*my_wait_event_info & WAIT_CLASS) == WAIT_LOCK && is_interruptible;
 }
 
+static void cancel_lease_wait(int number, siginfo_t *info, void *context) {
+	lease_cancelled = true;
+	server_action.sa_sigaction(number, info, context);
+}
+
 // Linux delivers a signal to any thread that doesn't block it, and PL/Python's modules may start some. So no signal mask
 // can hold it back, and only the main thread can decide about it without a race.
 static void on_sigint(int number, siginfo_t *info, void *context) {
 	pid_t pid = getpid();
 	if (syscall(SYS_gettid) != pid)
 		syscall(SYS_tgkill, pid, pid, number);
+	else if (awaiting_lease)
+		cancel_lease_wait(number, info, context);
 	else if (holding && !awaits_lock(context))
 		held = true;
 	else if (is_current(committed_query) && !awaits_lock(context)) // the next statement locks before on_analysis
@@ -146,6 +157,38 @@ static void set_commit_level(int level) {
 	assign_synchronous_commit(level, NULL);
 }
 
+// await_standbys_unless_cancelled reports whether the standbys have flushed the WAL up to lsn. Otherwise an interrupt is
+// pending. SyncRepWaitForLSN would discard a cancellation, and warn the client and the log of a commit that there isn't.
+bool await_standbys_unless_cancelled(uint64_t lsn) {
+	int level = synchronous_commit, messages = client_min_messages, log = Log_destination;
+	unsigned output = whereToSendOutput;
+	struct sigaction previous;
+
+	wrap_handler();
+	lease_cancelled = false;
+	awaiting_lease = true;
+	sigaction(SIGINT, &guard_action, &previous);
+	if (QueryCancelPending)
+		lease_cancelled = true;
+
+	InterruptHoldoffCount++;
+	set_commit_level(REMOTE_FLUSH);
+	client_min_messages = INT_MAX;
+	Log_destination = 0;
+	SyncRepWaitForLSN(lsn, false);
+	Log_destination = log;
+	client_min_messages = messages;
+	whereToSendOutput = output;
+	set_commit_level(level);
+	InterruptHoldoffCount--;
+
+	sigaction(SIGINT, &previous, NULL);
+	awaiting_lease = false;
+	if (lease_cancelled)
+		QueryCancelPending = true;
+	return !lease_cancelled && !ProcDiePending;
+}
+
 // A subscription's worker confirms to its publisher what this server has flushed (send_feedback in worker.c), and the
 // publisher never sends that again. So the worker must wait for the standbys in two cases in which PostgreSQL doesn't:
 // after each commit if its synchronous_commit is off, which is the default; and when it starts, because it then confirms
@@ -216,6 +259,8 @@ static void on_access(ACCESS_ARGS) {
 	draws_numbers |= access == FUNCTION_EXECUTE && object == NEXTVAL;
 	if (access == FUNCTION_EXECUTE && object == TERMINATE_BACKEND)
 		terminators[getpid() % TERMINATORS] = getpid();
+	if (access == FUNCTION_EXECUTE && !ActivePortal) // a call by the fast-path interface has no portal
+		require_lease();
 	if (next_access)
 		next_access(access, catalog, object, column, arg);
 }
@@ -245,6 +290,8 @@ static void on_transaction(unsigned event, void *arg) {
 	draws_numbers = false;
 	if (event == PRE_COMMIT && IsLogicalWorker())
 		reload_in_worker();
+	if (event == PRE_COMMIT && synchronous_commit <= LOCAL_FLUSH && GetTopTransactionIdIfAny())
+		require_lease(); // nothing else keeps a replaced master from acknowledging this commit
 
 	if (event == PRE_PREPARE || (event == PRE_COMMIT && GetTopTransactionIdIfAny()))
 		hold();
@@ -258,6 +305,7 @@ static void on_transaction(unsigned event, void *arg) {
 // subtransaction they fail, and the transaction may go on.
 static void on_utility(UTILITY_ARGS) {
 	const char *name = GetCommandTagName(CreateCommandTag(statement));
+	require_lease_for_utility(name);
 	bool ends_prepared = strcmp(name, "COMMIT PREPARED") == 0 || strcmp(name, "ROLLBACK PREPARED") == 0;
 	if (ends_prepared && !IsSubTransaction())
 		hold();
@@ -278,7 +326,7 @@ static void install(void) {
 	if (next_utility)
 		return;
 	terminators = mmap(NULL, TERMINATORS * sizeof(pid_t), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-	if (terminators == MAP_FAILED)
+	if (terminators == MAP_FAILED || !install_read_lease())
 		return; // the keeper reports that the guard is missing
 	next_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
 	ProcessUtility_hook = on_utility;

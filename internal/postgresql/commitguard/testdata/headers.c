@@ -4,7 +4,10 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "access/xloginsert.h"
 #include "catalog/objectaccess.h"
+#include "catalog/pg_control.h"
+#include "executor/executor.h"
 #include "miscadmin.h"
 #include "parser/analyze.h"
 #include "pgstat.h"
@@ -12,8 +15,10 @@
 #include "replication/logicallauncher.h"
 #include "replication/logicalworker.h"
 #include "replication/syncrep.h"
+#include "replication/walsender.h"
 #include "storage/ipc.h"
 #include "tcop/pquery.h"
+#include "tcop/tcopprot.h"
 #include "tcop/utility.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
@@ -24,12 +29,18 @@
 #include "utils/guc_hooks.h"
 #endif
 
-// The compiler rejects a second declaration with another type. These four differ on purpose, and are checked below.
+// The compiler rejects a second declaration with another type. These differ on purpose, and are checked below.
 #define ProcessUtility_hook guard_ProcessUtility_hook
 #define standard_ProcessUtility guard_standard_ProcessUtility
 #define post_parse_analyze_hook guard_post_parse_analyze_hook
 #define GetFlushRecPtr guard_GetFlushRecPtr
+#define ExecutorRun_hook guard_ExecutorRun_hook
+#define standard_ExecutorRun guard_standard_ExecutorRun
+#define XLogRegisterData guard_XLogRegisterData
 #include "../lib/server.h"
+#undef ExecutorRun_hook
+#undef standard_ExecutorRun
+#undef XLogRegisterData
 #undef ProcessUtility_hook
 #undef standard_ProcessUtility
 #undef post_parse_analyze_hook
@@ -63,6 +74,23 @@ SAME_TYPE(GetFlushRecPtr, __typeof__(guard_GetFlushRecPtr));
 SAME_TYPE(GetFlushRecPtr, uint64_t(void));
 #endif
 
+#if PG_VERSION_NUM >= 180000
+typedef void run(QueryDesc *, ScanDirection, uint64);
+SAME_TYPE(XLogRegisterData, __typeof__(guard_XLogRegisterData));
+#else
+typedef void run(QueryDesc *, ScanDirection, uint64, bool);
+#if PG_VERSION_NUM >= 160000
+SAME_TYPE(XLogRegisterData, void(char *, uint32));
+#else
+SAME_TYPE(XLogRegisterData, void(char *, int));
+#endif
+#endif
+SAME_TYPE(standard_ExecutorRun, run);
+SAME_TYPE(ExecutorRun_hook, run *);
+
+SAME_VALUE(XLOG_MANAGER, RM_XLOG_ID);
+SAME_VALUE(NOOP_RECORD, XLOG_NOOP);
+SAME_VALUE(UNIMPORTANT_RECORD, XLOG_MARK_UNIMPORTANT);
 SAME_VALUE(COMMIT, XACT_EVENT_COMMIT);
 SAME_VALUE(ABORT, XACT_EVENT_ABORT);
 SAME_VALUE(PREPARE, XACT_EVENT_PREPARE);

@@ -7,6 +7,7 @@ stolon_database: app
 stolon_spec: {}
 stolon_dns_names: []
 stolon_replica_port: ""
+stolon_direct_networks: []
 stolon_renew_days: 60
 stolon_timeout: 300
 

@@ -53,6 +53,9 @@
           - ok: "{{ stolon_replica_port | string is match('[0-9]{0,5}$') and stolon_replica_port | int < 65536
                     and stolon_replica_port | int not in range(1, 1024) | list + [2379, 2380, 5432, 5433, 6432] }}"
             advice: Set stolon_replica_port to a free port above 1023, such as 5434.
+          - ok: "{{ stolon_direct_networks is sequence and stolon_direct_networks is not string and stolon_direct_networks is not mapping
+                    and stolon_direct_networks | map('string') | reject('match', '[0-9]+([.][0-9]+){3}/[0-9]+$') | list == [] }}"
+            advice: Give stolon_direct_networks as a list of IPv4 networks with their prefix lengths, such as [10.1.0.0/16].
           - ok: "{{ stolon_spec is mapping }}"
             advice: Indent the fields of the specification below stolon_spec, or remove that variable.
           - ok: "{{ stolon_spec.maxStandbysPerSender | default(stolon_database_hosts | length) | int >= stolon_database_hosts | length - 1 }}"

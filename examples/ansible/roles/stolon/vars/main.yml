@@ -175,8 +175,8 @@ stolon_stanza: "{{ stolon_stanzas | selectattr('name', 'eq', stolon_backup_stanz
 stolon_needs_first_backup: "{{ stolon_manages_backups and not ansible_check_mode and not (stolon_stanza.backup and stolon_makes_backups) }}"
 
 stolon_hba: >-
-  {{ stolon_proxy_hosts | map('extract', stolon_addresses) | sort
-     | map('regex_replace', '^(.+)$', 'hostssl all all \1/32 scram-sha-256') | list }}
+  {{ (stolon_proxy_hosts | map('extract', stolon_addresses) | sort | map('regex_replace', '$', '/32') | list + stolon_direct_networks)
+     | map('regex_replace', '^(.+)$', 'hostssl all all \1 scram-sha-256') | list }}
 
 # stolon_spec is applied afterwards, so that a mistake in it can be corrected in a running cluster.
 stolon_initial_spec:
@@ -211,6 +211,7 @@ stolon_standby_limit: >-
      if stolon_database_hosts | length > 4 or 'maxStandbysPerSender' in stolon_spec else {} }}
 stolon_spec_patch: >-
   {{ {'pgHBA': stolon_hba}
+     | combine({'directClients': true} if stolon_direct_networks else {})
      | combine(stolon_standby_limit)
      | combine({'pgParameters': stolon_archive_parameters} if stolon_manages_backups else {})
      | combine(stolon_spec, recursive=true) }}
