@@ -11,12 +11,13 @@ type Environment struct {
 	// CollationsInUse names, for each library that sorts any data, one database with such data.
 	CollationsInUse map[string]string `json:"collationsInUse,omitempty"`
 	// Findings has the first MaxFailures failures, and the result for each parameter of the spec that can be a Subject.
-	// The master also has a finding for each subject that fails on a standby.
+	// The master also has a finding for each subject that fails on a standby, and a standby for each extension that
+	// fails on the master.
 	Findings []Finding `json:"findings,omitempty"`
 }
 
 // MaxFailures limits the failures of an Environment, which is part of the cluster data.
-const MaxFailures = 5
+const MaxFailures = 20
 
 // EnvironmentReport is the part of a heartbeat that has the Environment.
 type EnvironmentReport struct {

@@ -36,6 +36,9 @@ func (r SwitchoverRefusal) MayPass() bool {
 // SwitchoverRefusals has all reasons against one switchover.
 type SwitchoverRefusals []SwitchoverRefusal
 
+// ForceHint ends the answer to a request that OperationArgs.Force would get accepted.
+const ForceHint = "; use --force to continue anyway"
+
 // Decisive returns the answer to a request, or nil if it is accepted. The answer has every reason of its kind, so that
 // an operator sees all that --force would override.
 func (rs SwitchoverRefusals) Decisive(force bool) *SwitchoverRefusal {
@@ -45,7 +48,7 @@ func (rs SwitchoverRefusals) Decisive(force bool) *SwitchoverRefusal {
 		case kind != RefusalForcible:
 			return &SwitchoverRefusal{Kind: kind, Why: why}
 		case !force:
-			return &SwitchoverRefusal{Kind: kind, Why: why + "; use --force to continue anyway"}
+			return &SwitchoverRefusal{Kind: kind, Why: why + ForceHint}
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // Settings returns the effective settings: defaults replace the fields that are unset or out of
@@ -104,8 +105,12 @@ func lowerCaseNames(parameters map[string]string) map[string]string {
 // ApplyDelay returns the recovery_min_apply_delay of pgParameters, or "" if that delays nothing.
 func (s Settings) ApplyDelay() string {
 	// The value may have a unit, and is zero unless it has another digit than 0.
-	if delay := s.PGParameters["recovery_min_apply_delay"]; strings.ContainsAny(delay, "123456789") {
-		return delay
+	delay := s.PGParameters["recovery_min_apply_delay"]
+	switch {
+	case !strings.ContainsAny(delay, "123456789"):
+		return ""
+	case !strings.ContainsFunc(delay, unicode.IsLetter):
+		return delay + "ms"
 	}
-	return ""
+	return delay
 }

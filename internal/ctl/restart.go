@@ -245,10 +245,14 @@ func checkRestartBySwitchover(e *env, s live.Snapshot) error {
 	if err := e.checkLeader(); err != nil {
 		return err
 	}
-	if err := predictSwitchover(s, cluster.OperationArgs{}); !errors.Is(err, errNoVerdict) {
-		return err
+	err := predictSwitchover(s, cluster.OperationArgs{})
+	if err == nil || errors.Is(err, errNoVerdict) { // the leader then decides when it is asked
+		return nil
 	}
-	return nil // the leader decides when it is asked
+	if why, isForcible := strings.CutSuffix(err.Error(), cluster.ForceHint); isForcible { // restart has no --force
+		return errors.New(why + `; "stolonctl switchover --force" would move it anyway`)
+	}
+	return err
 }
 
 // A rollingRestart executes the steps that the operator has confirmed. It asks plan.Restarts again before each step.

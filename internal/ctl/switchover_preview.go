@@ -83,6 +83,9 @@ func (e *env) announceMove(move masterMove, willPrompt bool) error {
 	}
 	for _, p := range status.SoundnessProblems(s.State.Data, s.State.Keepers, successor) {
 		e.warnf("%s", cluster.Printable(p.String()))
+		if cd := s.State.Data; !s.Status.StandbyCluster {
+			e.warnf("afterwards, %s before clients write", cd.DBOf(successor).Soundness(cd.Master(), s.State.Keepers).Repair())
+		}
 	}
 	return nil
 }

@@ -234,8 +234,8 @@ var doctorProblems = []Definition{
 	{
 		Name: "SuccessorIsDelayed", Code: "successor-delayed", Class: ClassProblem, Severity: Warning,
 		Text: "recovery_min_apply_delay delays the standby that would take over",
-		Message: "recovery_min_apply_delay is {delay} on every standby. So {keeper} must replay the WAL of that time " +
-			"before it can take over, and a switchover is refused.",
+		Message: "Every standby has a recovery_min_apply_delay of {delay}. So {keeper} must replay the WAL of that " +
+			"time before it can take over, and a switchover is refused.",
 		Params: []string{"delay", "keeper"},
 	},
 	{

@@ -326,7 +326,7 @@ func TestFindings(t *testing.T) {
 		}, event.Warning, "extension-missing", "keeper0 lacks files of these installed extensions: postgis."},
 		{"a delayed successor", func(f *facts) {
 			f.Data.Cluster.Spec.PGParameters = map[string]string{"recovery_min_apply_delay": "1h"}
-		}, event.Warning, "successor-delayed", "recovery_min_apply_delay is 1h"},
+		}, event.Warning, "successor-delayed", "recovery_min_apply_delay of 1h"},
 		{"a password as MD5", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.MD5Passwords = 1
 		}, event.Note, "md5-passwords", "The password of 1 role is"},

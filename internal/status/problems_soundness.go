@@ -30,8 +30,12 @@ func unsoundStandby(b *builder, k Keeper) []event.Problem {
 	}
 
 	move := event.ForceFailover(master.UID, k.UID, b.soundness(k.UID).Repair())
-	if master.State == Running && !b.status.StandbyCluster {
-		move.Command = "stolonctl switchover --force --to " + k.UID
+	switch {
+	case b.status.StandbyCluster: // it has no commits to lose, and can't be repaired by itself
+		move.Do = "make " + k.UID + " the master nevertheless, while the primary moves to a machine like it"
+		move.LastResort = false
+	case master.State == Running:
+		move.Command, move.LastResort = "stolonctl switchover --force --to "+k.UID, false
 	}
 	problems[0] = problems[0].With(move)
 	return problems
@@ -73,14 +77,28 @@ func unusableDatabases(b *builder, master Keeper) (problems []event.Problem) {
 		return nil
 	}
 	failures := masterFailures(b.Data, b.Keepers, cluster.SubjectDatabase, cluster.SubjectLibrary, cluster.SubjectLocale)
+	for _, f := range masterFailures(b.Data, b.Keepers, cluster.SubjectExtension) {
+		if b.worksAnywhere(f.Subject) {
+			failures = append(failures, f)
+		}
+	}
 	for _, f := range failures {
 		problems = append(problems, event.MasterCannotServe.Problem(master.UID, f.String()).With(master.readLog()))
 	}
 	return problems
 }
 
-// checkExtensions reports the extensions whose files the master lacks. "stolonctl status" doesn't, because such an
-// extension may be unused, or may have been installed without files, as those of pg_tle are.
+func (b *builder) worksAnywhere(subject cluster.Subject) bool {
+	for _, db := range b.Data.DBs {
+		if finding, _ := db.Environment(b.Keepers[db.Spec.KeeperUID]).Finding(subject); finding.Works {
+			return true
+		}
+	}
+	return false
+}
+
+// checkExtensions reports the extensions whose files the master lacks. "stolonctl status" does so only if another
+// machine has them, because an extension may have been installed without files, as those of pg_tle are.
 func checkExtensions(f Facts) []event.Problem {
 	var names []string
 	for _, failure := range masterFailures(f.Data, f.Keepers, cluster.SubjectExtension) {

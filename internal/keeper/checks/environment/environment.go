@@ -57,6 +57,8 @@ type Checker struct {
 
 	// checked is the situation of the last check.
 	checked situation
+	// completePID is the postmaster of which a check has opened all databases.
+	completePID int
 	// allDueAt is when all databases are opened again. retryAt, unless zero, is when those with a failure are.
 	allDueAt, retryAt mono.Time
 	// failedAt is when each subject has last failed, within repairDelay.
@@ -101,7 +103,7 @@ func (c *Checker) Run(ctx context.Context) {
 		// A standby may fail because of a new parameter that the master has yet to get.
 		appliesSpec := s.MasterDB() != nil && s.Instance.Generation != db.Generation
 		switch current := situationOf(s); {
-		case request != "" && s.Cluster.Switchover != nil:
+		case request != "" && (current.pid == c.completePID || isUrgent(s)):
 			c.check(ctx, s, request, quickly)
 		case appliesSpec && current.pid == c.checked.pid:
 		case request != "", current != c.checked, now >= c.allDueAt && !s.Cluster.PositionsMatter():
@@ -111,6 +113,19 @@ func (c *Checker) Run(ctx context.Context) {
 			c.check(ctx, s, "", failing)
 		}
 	}
+}
+
+// isUrgent reports whether a switchover can't wait for the first check of all databases.
+func isUrgent(s snapshot.Snapshot) bool {
+	sw := s.Cluster.Switchover
+	return sw != nil && (sw.Automatic || s.Cluster.Requests.Operations[cluster.OpSwitchover].Args.Stopping)
+}
+
+// yields reports whether the check of another request than the given one must begin at once.
+func (c *Checker) yields(request string) bool {
+	s := c.opts.Snapshots.Load()
+	next := c.newRequest(s)
+	return next != "" && next != request && (s.Instance.PID == c.completePID || isUrgent(s))
 }
 
 // newRequest returns the ID of a request that concerns this keeper and has no answer yet, or "".
@@ -145,15 +160,15 @@ func situationOf(s snapshot.Snapshot) situation {
 	}
 }
 
-// askedSubjects returns what fails on the standbys if this is the master's keeper, and otherwise nil.
+// askedSubjects returns what fails on the standbys if this is the master's keeper. For a standby it returns the
+// extensions that the master lacks, which may have no files on any machine.
 func askedSubjects(s snapshot.Snapshot) (subjects []cluster.Subject) {
-	master := s.MasterDB()
-	if master == nil {
-		return nil
-	}
+	own, master := s.Cluster.DB(), s.Cluster.Data.Master()
 	for _, uid := range cluster.SortedKeys(s.Cluster.Data.DBs) {
-		for _, failure := range s.Cluster.Data.DBs[uid].Status.Environment.Failures() {
-			if uid != master.UID && !slices.Contains(subjects, failure.Subject) {
+		db := s.Cluster.Data.DBs[uid]
+		for _, failure := range db.Status.Environment.Failures() {
+			isAsked := own == master || (db == master && failure.Kind == cluster.SubjectExtension)
+			if db != own && isAsked && !slices.Contains(subjects, failure.Subject) {
 				subjects = append(subjects, failure.Subject)
 			}
 		}
@@ -183,7 +198,7 @@ func (c *Checker) check(ctx context.Context, s snapshot.Snapshot, request string
 		if c.latest.Get().Checked == nil && clock.Since(began) > quickCheck {
 			c.publish(new(p.result(nil)), "")
 		}
-		if next := c.newRequest(c.opts.Snapshots.Load()); next != "" && next != request {
+		if c.yields(request) {
 			c.allDueAt = 0 // this check is repeated after that for the request
 			return
 		}
@@ -204,6 +219,7 @@ func (c *Checker) check(ctx context.Context, s snapshot.Snapshot, request string
 
 	took := clock.Since(began)
 	if scope == all {
+		c.completePID = s.Instance.PID
 		c.allDueAt = began.Add(max(interval, pauseFactor*took))
 	}
 	c.retryAt = 0

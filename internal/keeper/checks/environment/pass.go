@@ -24,7 +24,7 @@ const (
 // pass collects the results of one check. A database that it can't open, or omits, keeps its previous results.
 type pass struct {
 	previous cluster.Environment
-	// asked has the subjects that fail on standbys. It is nil unless this is the master's keeper.
+	// asked has the askedSubjects.
 	asked    []cluster.Subject
 	isMaster bool
 
@@ -153,13 +153,18 @@ func (p *pass) result(answered []cluster.Subject) cluster.Environment {
 	}
 	maps.Copy(findings, p.findings)
 
-	failures := 0
+	// What fails in many databases counts once, so that it hides nothing else.
+	causes := map[cluster.Subject]bool{}
 	for _, finding := range slices.SortedFunc(maps.Values(findings), cluster.CompareFindings) {
-		if finding.Error != "" {
-			failures++
+		cause := finding.Subject
+		if cause.Name != "" {
+			cause.Database = ""
 		}
-		isNeeded := slices.Contains(p.asked, finding.Subject) || slices.Contains(p.ofSpec, finding.Subject)
-		if isNeeded || (finding.Error != "" && failures <= cluster.MaxFailures) {
+		isNewFailure := finding.Error != "" && !causes[cause] && len(causes) < cluster.MaxFailures
+		if isNewFailure {
+			causes[cause] = true
+		}
+		if isNewFailure || slices.Contains(p.asked, finding.Subject) || slices.Contains(p.ofSpec, finding.Subject) {
 			result.Findings = append(result.Findings, finding)
 		}
 	}
