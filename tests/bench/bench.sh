@@ -28,7 +28,7 @@ bench_rows=(
 	"-system "{stolon,patroni,patroni-fastest}" -sync -fault "{switchover,kill-master-postgres,kill-master,silent-master,power-cut}
 	"-system "{stolon,patroni,patroni-fastest}" -sync -in-use -fault kill-master,switchover"
 	"-system "{stolon,patroni,patroni-quorum}" -sync -fault slow-sync-standby"
-	"-system stolon -sync -host-list -fault "{switchover,kill-master-postgres,kill-master,silent-master}
+	"-system stolon -sync -host-list -fault "{kill-master,silent-master}
 	"-system stolon -fault "{kill-master,silent-master}
 	"-system stolon -sync -fault "{silent-sync-standby,freeze-store,drop-master-port}
 	"-system stolon -sync -fault "{bulk-kill-master,boundary-kill-master,lagging-switchover}

@@ -24,7 +24,7 @@ func measureDirectClients(t *harness.Script, results *table) {
 
 	for name, clients := range map[string]int{"1 client": 1, "16 clients": 16} {
 		var seconds [2]float64
-		const transactions, turns = 16_000, 15
+		const transactions, turns = 16_000, 30
 		for range turns {
 			for _, i := range rand.Perm(len(ports)) {
 				out := runClient(t, "pgbench", ports[i], "--select-only", "--no-vacuum",
