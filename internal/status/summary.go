@@ -176,6 +176,9 @@ func describeOutage(b *builder, master Keeper) string {
 		}
 		return fmt.Sprintf("%s is running, but no proxy reaches it.", master.UID)
 	case cluster.OutageCommitsWait:
+		if b.settings.DirectClients {
+			return fmt.Sprintf("Every write on %s waits, and with directClients so does every read.", master.UID)
+		}
 		return fmt.Sprintf("Clients of %s can read, but every write waits.", master.UID)
 	case cluster.OutageCommitsFail:
 		return fmt.Sprintf("Clients of %s can't commit.", master.UID)

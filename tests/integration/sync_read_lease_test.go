@@ -31,7 +31,8 @@ type leaseCluster struct {
 }
 
 func startLeaseCluster(t *testing.T) *leaseCluster {
-	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "60s"})
+	parameters := harness.Parameters(map[string]string{"max_prepared_transactions": "2"})
+	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "60s", "pgParameters": parameters})
 	c := &leaseCluster{Cluster: harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec}), t: t}
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
@@ -136,6 +137,37 @@ func TestReadsWaitForTheStandbyOnlyWithDirectClients(t *testing.T) {
 	if c.master.Logged(0, "canceling wait for synchronous replication") {
 		t.Error("PostgreSQL has logged a cancelled commit")
 	}
+}
+
+// These sessions don't pass the usual checks at the beginning of a statement.
+func TestUnusualSessionsWaitForTheReadLeaseUntilItIsTurnedOff(t *testing.T) {
+	t.Parallel()
+	c := startLeaseCluster(t)
+	c.master.SQL().Query("alter role app replication")
+	earlier := c.app.StartQuery("do 'begin loop perform pg_sleep(0.01) from written; commit; end loop; end'")
+	c.setDirectClients()
+	c.want(c.app.Open(), "begin; insert into written values (0); prepare transaction 'g'", "")
+	c.stopStandby()
+	su := c.master.SQL()
+	su.AwaitQuery(waitTimeout, fmt.Sprint("select wait_event from pg_stat_activity where pid = ", earlier), "SyncRep")
+
+	aborted := c.app.Open()
+	c.want(aborted, "begin; set local no_such_parameter = 1", "42704")
+	c.want(aborted, "prepare transaction 'rolled back'", "")
+
+	if harness.MajorVersion(t) >= 14 {
+		abandoned, _ := c.startWaiting(harness.ReadBy("select 1"))
+		_ = abandoned.Conn().Close()
+		su.AwaitQuery(waitTimeout, fmt.Sprint("select count(*) from pg_stat_activity where pid = ", abandoned.PID()), "0")
+	}
+
+	c.app = c.app.With("options=-csynchronous_commit=local")
+	_, committed := c.startWaiting(harness.ReadBy("commit prepared 'g'"))
+	c.app = c.app.With("replication=database")
+	_, read := c.startWaiting(harness.ReadBy("select * from written"))
+	c.PatchWithoutWaiting(`{"directClients": false}`)
+	wantCode(t, "commit prepared", <-committed, "")
+	wantCode(t, "the read of a replication connection", <-read, "")
 }
 
 // However many sessions read, they write one record for each lease, and an idle master writes none.

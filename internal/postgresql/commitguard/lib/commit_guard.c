@@ -27,7 +27,7 @@ static struct sigaction server_action;  // PostgreSQL's own for SIGINT
 static struct sigaction foreign_action; // the one from before hold, which an extension may have installed
 static struct sigaction termination;    // PostgreSQL's own for SIGTERM
 static volatile sig_atomic_t holding, held, held_termination;
-static volatile sig_atomic_t awaiting_lease, lease_cancelled;
+static volatile sig_atomic_t awaiting_lease, lease_cancelled, lease_timed_out;
 
 // A client's query is identified by its start time. These are the query whose statement has just committed, and the one
 // that was cancelled after that. Each is 0 if there is none.
@@ -157,15 +157,23 @@ static void set_commit_level(int level) {
 	assign_synchronous_commit(level, NULL);
 }
 
-// await_standbys_unless_cancelled reports whether the standbys have flushed the WAL up to lsn. Otherwise an interrupt is
-// pending. SyncRepWaitForLSN would discard a cancellation, and warn the client and the log of a commit that there isn't.
-bool await_standbys_unless_cancelled(uint64_t lsn) {
+static void end_lease_wait(void) { lease_timed_out = QueryCancelPending = true; }
+
+// await_standbys_briefly reports whether the standbys have flushed the WAL up to lsn. It gives up at a cancellation or a
+// termination, which stays pending, and soon enough for the caller to handle all other interrupts. SyncRepWaitForLSN
+// would discard a cancellation, and warn the client and the log of a commit that there isn't.
+bool await_standbys_briefly(uint64_t lsn) {
+	enum { WAIT_MS = 200 };
+	static unsigned timeout;
+	if (!timeout)
+		timeout = RegisterTimeout(ANY_USER_TIMEOUT, end_lease_wait);
+
 	int level = synchronous_commit, messages = client_min_messages, log = Log_destination;
 	unsigned output = whereToSendOutput;
 	struct sigaction previous;
 
 	wrap_handler();
-	lease_cancelled = false;
+	lease_cancelled = lease_timed_out = false;
 	awaiting_lease = true;
 	sigaction(SIGINT, &guard_action, &previous);
 	if (QueryCancelPending)
@@ -175,7 +183,10 @@ bool await_standbys_unless_cancelled(uint64_t lsn) {
 	set_commit_level(REMOTE_FLUSH);
 	client_min_messages = INT_MAX;
 	Log_destination = 0;
+	enable_timeout_after(timeout, WAIT_MS);
 	SyncRepWaitForLSN(lsn, false);
+	disable_timeout(timeout, false);
+	QueryCancelPending = false;
 	Log_destination = log;
 	client_min_messages = messages;
 	whereToSendOutput = output;
@@ -186,7 +197,7 @@ bool await_standbys_unless_cancelled(uint64_t lsn) {
 	awaiting_lease = false;
 	if (lease_cancelled)
 		QueryCancelPending = true;
-	return !lease_cancelled && !ProcDiePending;
+	return !lease_cancelled && !lease_timed_out && !ProcDiePending;
 }
 
 // A subscription's worker confirms to its publisher what this server has flushed (send_feedback in worker.c), and the
@@ -290,10 +301,11 @@ static void on_transaction(unsigned event, void *arg) {
 	draws_numbers = false;
 	if (event == PRE_COMMIT && IsLogicalWorker())
 		reload_in_worker();
-	if (event == PRE_COMMIT && synchronous_commit <= LOCAL_FLUSH && GetTopTransactionIdIfAny())
-		require_lease(); // nothing else keeps a replaced master from acknowledging this commit
 
-	if (event == PRE_PREPARE || (event == PRE_COMMIT && GetTopTransactionIdIfAny()))
+	bool writes = event == PRE_PREPARE || (event == PRE_COMMIT && GetTopTransactionIdIfAny());
+	if (writes && synchronous_commit <= LOCAL_FLUSH)
+		require_lease(); // nothing else keeps a replaced master from acknowledging this commit
+	if (writes)
 		hold();
 	else if (event == COMMIT || event == PREPARE)
 		after_commit();

@@ -5,7 +5,7 @@
 // commit_guard.c
 bool lists_standbys(void);
 bool is_committing(void);
-bool await_standbys_unless_cancelled(uint64_t lsn);
+bool await_standbys_briefly(uint64_t lsn);
 
 // read_lease.c
 bool install_read_lease(void);

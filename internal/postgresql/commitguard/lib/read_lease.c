@@ -8,20 +8,24 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "guard.h"
 
 enum { LEASE_MS = 2000 }; // cluster.ReadLease
 
-// Each of these only increases. The times are in milliseconds of a clock that runs while the machine is suspended.
+// The numbers only increase. The times are in milliseconds of a clock that runs while the machine is suspended.
 static struct {
 	_Atomic uint64_t confirmed_until;
 	// The lease lasts until requested_until once the standbys have confirmed requested_lsn. The position is stored first
 	// and loaded last, so it is never from an earlier request than the time.
 	_Atomic uint64_t requested_until, requested_lsn;
+	// This is the postmaster's value of the parameter, because a session reads a new one only between its statements.
+	_Atomic bool is_required;
 } *lease;
 
-static bool enabled;
+static pid_t postmaster;
+static bool parameter;
 static void (*next_run)(RUN_ARGS);
 
 static void raise_to(_Atomic uint64_t *word, uint64_t value) {
@@ -58,11 +62,18 @@ static void renew(uint64_t began) {
 	uint64_t lsn = lease->requested_lsn;
 
 	XLogFlush(lsn);
-	if (await_standbys_unless_cancelled(lsn))
+	if (await_standbys_briefly(lsn)) {
 		raise_to(&lease->confirmed_until, until);
-	else
-		ProcessInterrupts();
+		return;
+	}
+	// Clients that give up and retry would otherwise use up the connections.
+	if (pq_check_connection && !pq_check_connection())
+		ClientConnectionLost = true;
+	ProcessInterrupts();
 }
+
+// A WAL sender needs the lease only for SQL statements and their commits.
+static bool sends_wal(void) { return am_walsender && !ActivePortal && !GetTopTransactionIdIfAny(); }
 
 // With an empty list no standby can be elected. A process that can't be interrupted is committing or exiting.
 static bool is_exempt(void) {
@@ -73,24 +84,24 @@ static bool is_exempt(void) {
 // require_lease returns once this server is known to have been the only master at some moment since the call. It raises
 // an error if the statement is cancelled. It must be called in a transaction.
 void require_lease(void) {
-	if (!enabled || !MyProcPort || am_walsender)
+	if (!lease->is_required || !MyProcPort || sends_wal())
 		return;
 	uint64_t began = now();
-	while (lease->confirmed_until <= began && !is_exempt())
+	while (lease->confirmed_until <= began && lease->is_required && !is_exempt())
 		renew(began);
 }
 
 // These statements read no table, and a connection pool must be able to clean up a session. COPY, FETCH and the like
-// may return rows without the executor.
+// may return rows without the executor. All that an aborted transaction accepts must be exempt.
 void require_lease_for_utility(const char *tag) {
 	static const char *const exempt[] = {
 		"BEGIN", "START ", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE", "SET", "RESET", "SHOW", "DISCARD", "DEALLOCATE",
-		"CLOSE ", "UNLISTEN",
+		"CLOSE ", "UNLISTEN", "PREPARE TRANSACTION",
 	};
-	if (!enabled)
+	if (!lease->is_required)
 		return;
 	for (size_t i = 0; i < sizeof exempt / sizeof *exempt; i++)
-		if (strncmp(tag, exempt[i], strlen(exempt[i])) == 0)
+		if (strncmp(tag, exempt[i], strlen(exempt[i])) == 0 && !strstr(tag, " PREPARED"))
 			return;
 	require_lease();
 }
@@ -101,13 +112,19 @@ static void on_run(RUN_ARGS) {
 	next_run(a, b, c, d);
 }
 
+static void on_parameter(bool value, void *extra) {
+	if (getpid() == postmaster)
+		lease->is_required = value;
+}
+
 bool install_read_lease(void) {
+	postmaster = getpid();
 	lease = mmap(NULL, sizeof *lease, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (lease == MAP_FAILED)
 		return false;
 	next_run = ExecutorRun_hook ? ExecutorRun_hook : standard_ExecutorRun;
 	ExecutorRun_hook = on_run;
 	DefineCustomBoolVariable("stolon.read_lease", "Makes statements wait until the standbys have confirmed this master.",
-	                         NULL, &enabled, false, SIGHUP_CONTEXT, 0, NULL, NULL, NULL);
+	                         NULL, &parameter, false, SIGHUP_CONTEXT, 0, NULL, on_parameter, NULL);
 	return true;
 }

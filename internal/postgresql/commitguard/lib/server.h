@@ -23,9 +23,11 @@ enum { OFF = 0, LOCAL_FLUSH = 1, REMOTE_FLUSH = 3 };                           /
 enum { INTERNAL_CONTEXT = 0, SIGHUP_CONTEXT = 2, SUPERUSER_CONTEXT = 5 };      // GucContext
 enum { WAIT_CLASS = 0x7F000000, WAIT_LOCK = 0x03000000 };                      // of a wait event
 enum { FUNCTION_EXECUTE = 4, NEXTVAL = 1574, TERMINATE_BACKEND = 2096 };       // an ObjectAccessType, and functions
+enum { ANY_USER_TIMEOUT = 1000 };                                              // at least USER_TIMEOUT
 enum { XLOG_MANAGER = 0, NOOP_RECORD = 0x20, UNIMPORTANT_RECORD = 2 };         // of a WAL record
 
 SERVER volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
+SERVER volatile sig_atomic_t ClientConnectionLost;
 SERVER volatile uint32_t InterruptHoldoffCount;
 SERVER uint32_t *my_wait_event_info; // missing before PostgreSQL 14
 SERVER struct Port *MyProcPort;
@@ -58,6 +60,10 @@ SERVER bool IsLogicalWorker(void);
 SERVER pid_t GetLeaderApplyWorkerPid(pid_t pid); // null before PostgreSQL 16
 SERVER unsigned GetSessionUserId(void);
 SERVER bool superuser_arg(unsigned role);
+SERVER bool pq_check_connection(void); // null before PostgreSQL 14
+SERVER unsigned RegisterTimeout(unsigned id, void (*handler)(void));
+SERVER void enable_timeout_after(unsigned id, int milliseconds);
+SERVER void disable_timeout(unsigned id, bool keep_indicator);
 SERVER void XLogBeginInsert(void);
 SERVER void XLogRegisterData(const void *data, uint32_t length); // the types have changed, but not their registers
 SERVER void XLogSetRecordFlags(uint8_t flags);
@@ -83,5 +89,6 @@ static inline bool has_server_symbols(void) {
 	       GetTopTransactionId && RecoveryInProgress && CommandCounterIncrement && GetCurrentCommandId &&
 	       ProcessInterrupts && &client_min_messages && &Log_destination && &whereToSendOutput && &am_walsender &&
 	       &ExecutorRun_hook && standard_ExecutorRun && GetSessionUserId && superuser_arg && XLogBeginInsert &&
-	       XLogRegisterData && XLogSetRecordFlags && XLogInsert;
+	       XLogRegisterData && XLogSetRecordFlags && XLogInsert && &ClientConnectionLost && RegisterTimeout &&
+	       enable_timeout_after && disable_timeout;
 }

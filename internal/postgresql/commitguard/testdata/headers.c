@@ -2,12 +2,17 @@
 
 #include "postgres.h"
 
+// libpq.h would need the headers of these libraries.
+#undef ENABLE_GSS
+#undef USE_OPENSSL
+
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xloginsert.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_control.h"
 #include "executor/executor.h"
+#include "libpq/libpq.h"
 #include "miscadmin.h"
 #include "parser/analyze.h"
 #include "pgstat.h"
@@ -22,6 +27,7 @@
 #include "tcop/utility.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
+#include "utils/timeout.h"
 #if PG_VERSION_NUM >= 140000
 #include "utils/wait_event.h"
 #endif
@@ -88,6 +94,7 @@ SAME_TYPE(XLogRegisterData, void(char *, int));
 SAME_TYPE(standard_ExecutorRun, run);
 SAME_TYPE(ExecutorRun_hook, run *);
 
+_Static_assert((int)ANY_USER_TIMEOUT >= (int)USER_TIMEOUT, "RegisterTimeout chooses a free ID");
 SAME_VALUE(XLOG_MANAGER, RM_XLOG_ID);
 SAME_VALUE(NOOP_RECORD, XLOG_NOOP);
 SAME_VALUE(UNIMPORTANT_RECORD, XLOG_MARK_UNIMPORTANT);
