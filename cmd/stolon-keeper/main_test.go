@@ -32,7 +32,7 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"--data-dir", "x", "--cluster-name", "c", "--store-backend", "kubernetes"}, nil, 1, "--kube-resource-kind"},
 		{append(cluster, "--log-level", "loud"), nil, 1, "invalid log level: loud"},
 		{append(cluster, "--log-format", "xml"), nil, 1, "invalid log format: xml; text or json (--log-format)"},
-		{append(cluster, "--nope"), nil, 1, "Error: unknown flag: --nope\nUsage:"},
+		{append(cluster, "--nope"), nil, 1, "Error: unknown flag: --nope\nRun 'stolon-keeper --help' for usage."},
 		{append(cluster, "--can-be-master=perhaps"), nil, 1, "Error: invalid argument \"perhaps\""},
 		{nil, map[string]string{"STKEEPER_STORE_TIMEOUT": "5"}, 1, `invalid value "5" for STKEEPER_STORE_TIMEOUT`},
 		{append(cluster, "--store-timeout", "0"), nil, 1, "--store-timeout must be positive"},

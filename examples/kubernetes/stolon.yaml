@@ -1,7 +1,7 @@
 # Generated from the chart with its default values. Don't edit: see README.md.
 ---
 # Source: stolon/templates/network-policy.yaml
-# Only the proxies fence an old master, so other pods must not connect to the keepers' instances.
+# Without directClients, only the proxies fence an old master, so other pods must not connect to the keepers' instances.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -530,9 +530,10 @@ data:
         | del(.role, .standbyConfig, .initMode, .newConfig, .pitrConfig, .existingConfig, .mergePgParameters)
       ' /tmp/values.json >/tmp/spec.json
       jq --slurpfile spec /tmp/spec.json --slurpfile stored /tmp/stored.json --slurpfile data /tmp/data.json '
+        def nulls: if type == "object" then map_values(nulls) else null end;
         (["archive_command", "restore_command"] + ($data[0].cluster.status.upgrade.pgParameters // {} | keys)) as $kept |
         (.metadata.annotations["stolon-applied-spec"] | values | fromjson) // null | . as $previous
-        | . // {} | with_entries(if .key == "pgParameters" then .value |= map_values(null) else .value = null end) * $spec[0]
+        | . // {} | with_entries(if .key | IN("pgParameters", "keepers") then .value |= nulls else .value = null end) * $spec[0]
         | delpaths([($kept[] | ["pgParameters", .]) | . as $path
           | select($stored[0] | getpath($path))
           | select($previous == null or ($previous | getpath($path)) == ($spec[0] | getpath($path)))])

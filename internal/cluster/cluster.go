@@ -147,10 +147,10 @@ func (s *KeeperStatus) ClearForceFail() {
 	s.ForceFail, s.ForceFailLossless, s.ForceFailUnsound = false, false, false
 }
 
-// MayBeMaster reports whether the keeper's flags allow it to run the master.
+// MayBeMaster reports whether the keeper's flags and KeeperSettings allow it to run the master.
 func (k *Keeper) MayBeMaster() bool { return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster }
 
-// MayBeSynchronous reports whether the keeper's flags allow it to run a synchronous standby.
+// MayBeSynchronous reports whether they allow it to run a synchronous standby.
 func (k *Keeper) MayBeSynchronous() bool {
 	return k.Status.CanBeSynchronousReplica == nil || *k.Status.CanBeSynchronousReplica
 }

@@ -148,14 +148,6 @@ type KeeperInfo struct {
 // DefaultPriority is the priority of a keeper that publishes none.
 const DefaultPriority = 100
 
-// EffectivePriority returns the keeper's priority, with the default applied.
-func (k KeeperInfo) EffectivePriority() int {
-	if k.Priority == 0 {
-		return DefaultPriority
-	}
-	return k.Priority
-}
-
 // MissingFailoverSlots returns those of the master's FailoverSlots of which this keeper's standby has no usable copy.
 func (k KeeperInfo) MissingFailoverSlots(master KeeperInfo) []string {
 	return k.uncopied(master.FailoverSlots)

@@ -16,6 +16,16 @@ func ValidUID(uid string) bool {
 	return uid != "" && len(uid) <= 255 && strings.TrimLeft(uid, uidAlphabet) == ""
 }
 
+// UIDOfHost returns the uid that the packages and the playbook give the keeper on a host with that name.
+func UIDOfHost(name string) string {
+	return strings.Map(func(r rune) rune {
+		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
+			return r
+		}
+		return '_'
+	}, strings.ToLower(name))
+}
+
 // ValidateName validates a cluster name. The name is part of the store keys, so it must be printable
 // and must not escape the prefix.
 func ValidateName(name string) error {

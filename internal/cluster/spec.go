@@ -48,6 +48,8 @@ type Spec struct {
 	MaxRetainedWal           *uint32       `json:"maxRetainedWal,omitempty"`
 	ResyncConfig             *ResyncConfig `json:"resyncConfig,omitempty"`
 	PGIdent                  []string      `json:"pgIdent,omitzero"` // nil: the operator's file; empty: no maps
+
+	Keepers map[string]KeeperSettings `json:"keepers,omitempty"` // by UID
 }
 
 // Settings is a Spec with its defaults applied. It has the same fields in the same order; those
@@ -94,6 +96,7 @@ type Settings struct {
 	MaxRetainedWal                   uint32   // MiB; 0: no retention slot
 	ResyncConfig                     *ResyncConfig
 	PGIdent                          []string
+	Keepers                          map[string]KeeperSettings
 }
 
 // Synchronous reports whether synchronous replication is in effect. A standby cluster ignores

@@ -6,6 +6,7 @@ import (
 	"encoding/json/jsontext"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"unicode/utf8"
 )
@@ -18,7 +19,7 @@ func readJSON(text []byte) (SpecInput, error) {
 	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
 		return SpecInput{}, describeSyntaxError(text, syntax)
 	}
-	return SpecInput{JSON: quoteParameters(text), keys: keys}, nil
+	return SpecInput{JSON: quoteParameters(text, reflect.TypeFor[Spec]()), keys: keys}, nil
 }
 
 // jsonKeys returns the keys of a JSON text, up to its first syntax error. It refuses a repeated key, and excessive
@@ -81,26 +82,22 @@ func startsWithComment(text []byte) bool {
 	return bytes.HasPrefix(text, []byte("//")) || bytes.HasPrefix(text, []byte("/*"))
 }
 
-// quoteParameters turns the numbers and booleans in the pgParameters of a JSON spec into strings, exactly as written.
-// Text that is no object is returned unchanged, for ParseSpec to reject.
-func quoteParameters(text []byte) []byte {
-	var spec map[string]json.RawMessage
-	if json.Unmarshal(text, &spec) != nil {
+// quoteParameters turns the numbers and booleans in each pgParameters of a JSON value of type t into strings, exactly
+// as written. Text that doesn't fit t is returned unchanged, for ParseSpec to reject.
+func quoteParameters(text []byte, t reflect.Type) []byte {
+	var object map[string]json.RawMessage
+	if t.Kind() != reflect.Struct && t.Kind() != reflect.Map || json.Unmarshal(text, &object) != nil || object == nil {
 		return text
 	}
 
-	for _, key := range SortedKeys(spec) {
-		var parameters map[string]json.RawMessage
-		if !strings.EqualFold(key, "pgParameters") || json.Unmarshal(spec[key], &parameters) != nil {
-			continue
+	for _, key := range SortedKeys(object) {
+		value := object[key]
+		isNumberOrBoolean := bytes.ContainsAny(value[:1], "-0123456789tf")
+		if t == reflect.TypeFor[map[string]string]() && isNumberOrBoolean {
+			object[key] = fmt.Appendf(nil, `"%s"`, value)
+		} else if member, known := memberType(t, key); known {
+			object[key] = quoteParameters(value, member)
 		}
-		for _, name := range SortedKeys(parameters) {
-			value := parameters[name]
-			if isNumberOrBoolean := bytes.ContainsAny(value[:1], "-0123456789tf"); isNumberOrBoolean {
-				parameters[name] = fmt.Appendf(nil, `"%s"`, value)
-			}
-		}
-		spec[key] = mustMarshal(parameters)
 	}
-	return mustMarshal(spec)
+	return mustMarshal(object)
 }

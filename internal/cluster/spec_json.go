@@ -37,12 +37,14 @@ func unknownFields(tree any, t reflect.Type, path string) []string {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	if !ok || t.Kind() != reflect.Struct {
+	if !ok || t.Kind() != reflect.Struct && t.Kind() != reflect.Map {
 		return nil
 	}
 	var unknown []string
 	for _, key := range SortedKeys(object) {
-		if f, ok := fieldNamed(t, key); ok {
+		if t.Kind() == reflect.Map {
+			unknown = append(unknown, unknownFields(object[key], t.Elem(), path+key+".")...)
+		} else if f, ok := fieldNamed(t, key); ok {
 			unknown = append(unknown, unknownFields(object[key], f.Type, path+f.name+".")...)
 		} else {
 			unknown = append(unknown, path+key)
@@ -104,7 +106,7 @@ func mergePatch(target, patch any, t reflect.Type) any {
 	if object == nil {
 		object = map[string]any{}
 	}
-	if t.Kind() == reflect.Map {
+	if t == reflect.TypeFor[map[string]string]() {
 		deleteAllSpellings(object, changes)
 	}
 	for _, key := range SortedKeys(changes) {

@@ -23,6 +23,7 @@ var protections = []protection{
 	{field: "synchronousReplication", companions: []string{"minSynchronousStandbys", "maxSynchronousStandbys"}},
 	{field: "syncLogicalSlots", companions: []string{"syncLogicalSlotsOnDemand"}},
 	{field: "directClients"},
+	{field: "keepers"},
 	{field: "pgHBA"},
 	{field: "defaultSUReplAccessMode"},
 	{parameter: "ssl", prefix: "ssl_"},

@@ -73,6 +73,9 @@ func (row specRow) describeType() (string, schema) {
 	case reflect.Slice:
 		return "list of strings", schema{Type: "array", Items: &schema{Type: "string"}}
 	case reflect.Map:
+		if row.goType().Elem().Kind() == reflect.Struct {
+			return "object of objects by uid", schema{Type: "object"}
+		}
 		value := schema{AnyOf: []schema{{Type: "string"}, {Type: "number"}, {Type: "boolean"}}} // see SpecInput
 		return "object of strings by name", schema{Type: "object", AdditionalProperties: value}
 	case reflect.Struct:
@@ -86,8 +89,7 @@ func (row specRow) describeType() (string, schema) {
 func (row specRow) goType() reflect.Type {
 	t := reflect.TypeFor[Spec]()
 	for name := range strings.SplitSeq(row.path, ".") {
-		field, _ := fieldNamed(t, name)
-		t = field.Type
+		t, _ = memberType(t, name)
 		if t.Kind() == reflect.Pointer {
 			t = t.Elem()
 		}
@@ -122,6 +124,9 @@ func properties(all []SpecField, prefix string) map[string]schema {
 		}
 		s := f.schema
 		s.Properties = properties(all, f.Path+".")
+		if members := properties(all, f.Path+".UID."); members != nil {
+			s.AdditionalProperties = schema{Type: "object", Properties: members, AdditionalProperties: false}
+		}
 		if out == nil {
 			out = map[string]schema{}
 		}

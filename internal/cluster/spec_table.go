@@ -420,4 +420,26 @@ var specTable = []specRow{
 		page:        "reference/cluster_spec.md#user-name-maps",
 		description: "The lines of pg_ident.conf; if unset, that file is the operator's.",
 	},
+	{
+		path:        "keepers",
+		extension:   true,
+		page:        "reference/cluster_spec.md#settings-for-one-keeper",
+		description: "Settings for single keepers, by their uids. They replace the keepers' flags.",
+	},
+	{path: "keepers.UID.canBeMaster", description: "Whether the keeper's instance may become the master."},
+	{path: "keepers.UID.canBeSynchronousReplica", description: "Whether commits may wait for the keeper's standby."},
+	{
+		path:        "keepers.UID.servesReplicaPort",
+		description: "Whether the proxies' read-only port leads to the keeper's standby; if unset, it does.",
+	},
+	{
+		path:        "keepers.UID.priority",
+		bounds:      integerRange{max: MaxPriority},
+		description: "The keeper's preference as the master; 0 means never.",
+	},
+	{
+		path:        "keepers.UID.pgParameters",
+		effect:      effectPerParameter,
+		description: "The keeper's own values of parameters that may differ between instances.",
+	},
 }

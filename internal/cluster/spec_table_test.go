@@ -26,6 +26,9 @@ func jsonPaths(t reflect.Type, prefix string) []string {
 		if isPointer && field.Type.Elem().Kind() == reflect.Struct && field.Type != reflect.TypeFor[*Duration]() {
 			paths = append(paths, jsonPaths(field.Type.Elem(), prefix+name+".")...)
 		}
+		if field.Type.Kind() == reflect.Map && field.Type.Elem().Kind() == reflect.Struct {
+			paths = append(paths, jsonPaths(field.Type.Elem(), prefix+name+".UID.")...)
+		}
 	}
 	return paths
 }

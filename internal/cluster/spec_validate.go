@@ -66,7 +66,8 @@ func (s *Spec) validateChange(previous *Spec) error {
 	}
 
 	set, old := s.withDefaults(), previous.withDefaults()
-	if err := cmp.Or(set.validateChangedSlots(old), set.StandbyConfig.validateConninfo(old.StandbyConfig)); err != nil {
+	conninfoErr := set.StandbyConfig.validateConninfo(old.StandbyConfig)
+	if err := cmp.Or(set.validateChangedSlots(old), conninfoErr, set.validateKeepers(old)); err != nil {
 		return err
 	}
 

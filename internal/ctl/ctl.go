@@ -99,7 +99,7 @@ func newRootCommand(e *env) *cobra.Command {
 		),
 	})
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return legacyError(fmt.Sprintf("Error: %v\n%s", err, strings.TrimSpace(cmd.UsageString())))
+		return legacyError(fmt.Sprintf("Error: %v\nRun '%s --help' for usage.", err, cmd.CommandPath()))
 	})
 	e.flags.Add(root.PersistentFlags())
 	e.flags.AddCtl(root.PersistentFlags())

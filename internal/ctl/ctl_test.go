@@ -44,7 +44,7 @@ func TestCommandLine(t *testing.T) {
 	}
 	f.mustFail("Error: unknown command \"stat\" for \"stolonctl\"\nDid you mean status?\nRun 'stolonctl --help' "+
 		"for usage.\n", "", "stat")
-	f.mustFail("Error: unknown flag: --nope\nUsage:", "", "status", "--nope")
+	f.mustFail("Error: unknown flag: --nope\nRun 'stolonctl status --help' for usage.", "", "status", "--nope")
 	f.mustFail("Error: unknown shorthand flag: 'v' in -v", "", "-v")
 	for args, want := range map[string]string{ // REG-C1 to REG-C5
 		"register --store-backend etcdv3":                                         "cluster name required",

@@ -7,6 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
 
@@ -134,12 +135,25 @@ func (e *env) updateData(edit func(*cluster.ClusterData) (cluster.HistoryEntry, 
 	}
 }
 
+// keeperHint says what to try instead of a keeper that doesn't exist.
+func keeperHint(cd *cluster.ClusterData, name string) string {
+	short, _, _ := strings.Cut(name, ".")
+	for _, uid := range cluster.SortedKeys(cd.Keepers) {
+		db := cd.DBOf(uid)
+		isItsName := db != nil && (name == db.Status.ListenAddress || name == conf.ApplicationName(db.UID))
+		if isItsName || uid == cluster.UIDOfHost(name) || uid == cluster.UIDOfHost(short) {
+			return "did you mean " + uid + "?"
+		}
+	}
+	return `"stolonctl status" lists the keepers`
+}
+
 // updateKeeper is like updateData, for a change that concerns one keeper, which must exist. Its errors are as in 0.17.
 func (e *env) updateKeeper(uid string, history event.Code, edit func(*cluster.ClusterData) error) error {
 	err := e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
 		entry := cluster.HistoryEntry{What: history, Keeper: uid}
 		if cd.Keepers[uid] == nil {
-			return entry, fmt.Errorf(`keeper doesn't exist: %q; "stolonctl status" lists the keepers`, uid)
+			return entry, fmt.Errorf(`keeper doesn't exist: %q; %s`, uid, keeperHint(cd, uid))
 		}
 		return entry, edit(cd)
 	})

@@ -23,6 +23,7 @@ func newEditCommand(e *env) *cobra.Command {
 		RunE:       e.withStore(0, runEdit),
 	}
 	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesUsage+" after showing the changes")
+	cmd.Flags().BoolVar(&e.forcesSpec, "force", false, forceSpecUsage)
 	cmd.Flags().BoolVar(&e.dryRun, "dry-run", false, specDryRunUsage)
 	return cmd
 }

@@ -26,6 +26,8 @@ type env struct {
 	// configFileHint says why System.ConfigFile was not read although it exists. Otherwise it is "".
 	configFileHint string
 
+	// forcesSpec is the --force of the commands that change the spec.
+	forcesSpec bool
 	// yes and dryRun are --yes and --dry-run, which control runPlan. A command defines those that it supports.
 	yes    bool
 	dryRun bool

@@ -90,7 +90,7 @@ func (o *reinitOptions) validate(s live.Snapshot, uid string) error {
 	case s.State.Pause != nil:
 		return pausedError(s.State.Pause)
 	case s.State.Data.Keepers[uid] == nil:
-		return errors.New(`this keeper doesn't exist; "stolonctl status" lists the keepers`)
+		return errors.New("this keeper doesn't exist; " + keeperHint(s.State.Data, uid))
 	case s.Status.Master == "":
 		return errors.New(`the cluster has no master to copy from; see "stolonctl status"`)
 	case s.Status.Master == uid:

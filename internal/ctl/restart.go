@@ -132,7 +132,7 @@ func (o *restartOptions) prepare(e *env, request plan.RestartRequest) (live.Snap
 	case len(restarts.Steps) > 0:
 		err = testLogins(e, s.State.Data, request)
 	case request.Single && s.State.Data.Keepers[request.Keepers[0]] == nil:
-		err = errors.New(`this keeper doesn't exist; "stolonctl status" lists the keepers`)
+		err = errors.New("this keeper doesn't exist; " + keeperHint(s.State.Data, request.Keepers[0]))
 	case request.Pending:
 	case len(restarts.Skipped) > 0:
 		err = fmt.Errorf(`%s; see "stolonctl status", or restart the keeper itself instead`, restarts.Skipped[0])

@@ -40,8 +40,11 @@ func (c specChange) isEmpty() bool { return len(c.before.Settings().Changes(c.af
 
 // concernsPostgres reports whether the change has values that only PostgreSQL can check.
 func (c specChange) concernsPostgres() bool {
-	after := c.after.Settings()
-	return !hasPostgresConfig(c.before.Settings(), after.PGParameters, after.PGHBA, after.PGIdent)
+	before, after := c.before.Settings(), c.after.Settings()
+	uids := slices.Concat([]string{""}, cluster.SortedKeys(before.Keepers), cluster.SortedKeys(after.Keepers))
+	return slices.ContainsFunc(uids, func(uid string) bool {
+		return !hasPostgresConfig(before.ForKeeper(uid), after.ForKeeper(uid).PGParameters, after.PGHBA, after.PGIdent)
+	})
 }
 
 // hasPostgresConfig reports whether settings has exactly these pgParameters, pgHBA and pgIdent.
@@ -149,7 +152,6 @@ type rollout struct {
 func (r rollout) isComplete(strict bool) bool { return !r.pending && (r.applied > 0 || !strict) }
 
 func rolloutOf(st *store.State, c specChange) rollout {
-	before, after := c.before.Settings(), c.after.Settings()
 	r := rollout{needsRestart: plan.Restarts(st.View, plan.RestartRequest{Pending: true}).Keepers()}
 	for _, uid := range cluster.SortedKeys(st.Keepers) {
 		info, db := st.Keepers[uid], st.Data.DBOf(uid)
@@ -162,6 +164,7 @@ func rolloutOf(st *store.State, c specChange) rollout {
 		}
 
 		// The keeper may still have the previous spec, or already that of another user.
+		before, after := c.before.Settings().ForKeeper(uid), c.after.Settings().ForKeeper(uid)
 		applied := cluster.Settings{PGParameters: db.Spec.PGParameters, PGHBA: db.Spec.PGHBA, PGIdent: db.Spec.PGIdent}
 		hasNewSpec := hasPostgresConfig(after, applied.PGParameters, applied.PGHBA, applied.PGIdent)
 		if hasNewSpec {

@@ -83,10 +83,28 @@ func (e *env) setSpec(cd *cluster.ClusterData, next *cluster.Spec) error {
 	nameErr := conf.CheckNames(next.PGParameters, cd.Cluster.Spec.PGParameters)
 	levelErr := conf.CheckWALLevel(next.Settings().PGParameters, cd.Cluster.Spec.Settings().PGParameters)
 	sizeErr := cd.CheckSizeOfUpdate(next, e.store.MaxDataSize)
-	if err := cmp.Or(cd.UpdateSpec(next, e.Now()), nameErr, levelErr, sizeErr); err != nil {
+	var riskErr error
+	if risk := e.riskOfKeeperSettings(cd, next); risk != "" && !e.forcesSpec {
+		riskErr = errors.New("with these settings in keepers, " + risk + cluster.ForceHint)
+	}
+	if err := cmp.Or(cd.UpdateSpec(next, e.Now()), nameErr, levelErr, sizeErr, riskErr); err != nil {
 		return legacyError("Cannot update cluster spec: " + err.Error())
 	}
 	return nil
+}
+
+// forceSpecUsage describes the flag --force of commands that change the spec.
+const forceSpecUsage = "accept settings in keepers with which writes wait, or no standby can take over"
+
+func (e *env) riskOfKeeperSettings(cd *cluster.ClusterData, next *cluster.Spec) string {
+	if len(cluster.Diff(cd.Cluster.Spec.Keepers, next.Keepers)) == 0 {
+		return ""
+	}
+	var infos map[string]cluster.KeeperInfo
+	if st, err := e.readState(); err == nil { // otherwise the recorded flags count
+		infos = st.Keepers
+	}
+	return cd.RiskOfKeeperSettings(next, infos)
 }
 
 // specChangeEntry returns the history's entry for a change of the spec. It is empty if no setting has changed.
@@ -185,6 +203,12 @@ func warnOfSpecChange(e *env, cd *cluster.ClusterData, after cluster.Settings) {
 	if after.DirectClients && !before.DirectClients {
 		e.warnf(`with directClients, reads wait whenever commits have waited for %s; `+
 			`"stolonctl status" says when it is in force`, cluster.ReadLease)
+	}
+
+	for _, uid := range cluster.SortedKeys(after.Keepers) {
+		if _, isKnown := before.Keepers[uid]; !isKnown && cd.Keepers[uid] == nil {
+			e.notef("there is no keeper %s yet; its settings apply from its first start\n", uid)
+		}
 	}
 
 	surplus := len(cd.DBs) - 1 - int(after.MaxStandbysPerSender)

@@ -24,17 +24,15 @@ const (
 
 // previewSpecChange prints how next differs from the spec in cd, which restarts that requires, and any warnings.
 func previewSpecChange(e *env, cd *cluster.ClusterData, next *cluster.Spec) {
-	before, after := cd.Cluster.Spec.Settings(), next.Settings()
-
 	if printSpecDiff(e, cd.Cluster.Spec, next) {
 		if text := describeRestarts(e, cd, next); text != "" {
 			e.printf("\n%s", text)
 		}
 	}
-	if e.dryRun && !hasPostgresConfig(before, after.PGParameters, after.PGHBA, after.PGIdent) {
+	if e.dryRun && (specChange{before: cd.Cluster.Spec, after: next}).concernsPostgres() {
 		e.printf("PostgreSQL checks the values in pgParameters, pgHBA and pgIdent only when they are applied.\n")
 	}
-	warnOfSpecChange(e, cd, after)
+	warnOfSpecChange(e, cd, next.Settings())
 }
 
 // printSpecDiff prints the removed and added values, and reports whether there are any.
@@ -77,7 +75,13 @@ func restartsForHints(view cluster.View, settings cluster.Settings) bool {
 // It returns "" if there are none.
 func describeRestarts(e *env, cd *cluster.ClusterData, next *cluster.Spec) string {
 	before, after := cd.Cluster.Spec.Settings(), next.Settings()
-	parameters := conf.Restarts(before, after)
+	var parameters, keepers []string
+	for _, uid := range keepersWithDB(cd) {
+		if names := conf.Restarts(before.ForKeeper(uid), after.ForKeeper(uid)); len(names) > 0 {
+			parameters, keepers = append(parameters, names...), append(keepers, uid)
+		}
+	}
+	parameters = slices.Compact(slices.Sorted(slices.Values(parameters)))
 	if len(parameters) == 0 || cd.Master() == nil {
 		return ""
 	}
@@ -96,7 +100,7 @@ func describeRestarts(e *env, cd *cluster.ClusterData, next *cluster.Spec) strin
 
 	major := cd.Keepers[cd.Master().Spec.KeeperUID].Status.PostgresBinaryVersion.Maj
 	restarts := plan.Restarts(view, plan.RestartRequest{
-		InPlace: after.AutomaticPgRestart, LowersLimit: conf.LowersLimit(before, after, major),
+		Keepers: keepers, InPlace: after.AutomaticPgRestart, LowersLimit: conf.LowersLimit(before, after, major),
 	})
 
 	order, notes := restarts.Keepers(), ""

@@ -148,7 +148,7 @@ func newSwitchover(e *env, args cluster.OperationArgs) (cluster.Operation, error
 		return cluster.Operation{}, errors.New(`the cluster has no master; see "stolonctl status"`)
 	case args.To != "" && cd.Keepers[args.To] == nil:
 		return cluster.Operation{},
-			fmt.Errorf(`keeper doesn't exist: %q (--to); "stolonctl status" lists the keepers`, args.To)
+			fmt.Errorf(`keeper doesn't exist: %q (--to); %s`, args.To, keeperHint(cd, args.To))
 	case args.To == master.Spec.KeeperUID:
 		return cluster.Operation{}, fmt.Errorf("keeper %s already has the master (--to)", args.To)
 	}

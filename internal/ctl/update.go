@@ -38,6 +38,7 @@ func newUpdateCommand(e *env) *cobra.Command {
 	flags.BoolVar(&o.noWait, "no-wait", false,
 		"keep changed pgParameters, pgHBA and pgIdent without waiting until PostgreSQL has accepted them")
 	flags.BoolVar(&o.strict, "strict", false, "refuse unknown fields, and fail unless PostgreSQL accepts all values")
+	flags.BoolVar(&e.forcesSpec, "force", false, forceSpecUsage)
 	flags.BoolVar(&e.dryRun, "dry-run", false, specDryRunUsage)
 	return cmd
 }

@@ -20,7 +20,7 @@ func Execute(
 	cmd.Args = cobra.ArbitraryArgs // ignored with a warning; 0.17 ignores them too
 	PrepareCommand(cmd, envPrefix, args, stdout, out)
 	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		fmt.Fprintf(out, "Error: %v\n%s\n", err, c.UsageString())
+		fmt.Fprintf(out, "Error: %v\nRun '%s --help' for usage.\n", err, c.CommandPath())
 		return err
 	})
 

@@ -210,6 +210,13 @@ var doctorProblems = []Definition{
 		Params:  []string{"object"},
 	},
 	{
+		Name: "UnlistedReplica", Code: "unlisted-replica", Class: ClassProblem, Severity: Warning,
+		Text: "synchronous_commit is remote_apply, but the read-only port leads to a standby for which no commit waits",
+		Message: "Despite remote_apply, a client of the read-only port may miss its own write, " +
+			"because commits don't wait for {keepers}.",
+		Params: []string{"keepers"},
+	},
+	{
 		Name: "PartialRemoteApply", Code: "partial-remote-apply", Class: ClassProblem, Severity: Warning,
 		Text: "a subscription, role or database has synchronous_commit remote_apply, but pgParameters doesn't",
 		Message: "The commits of {object} wait for a standby's replay (synchronous_commit is remote_apply). " +

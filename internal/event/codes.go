@@ -185,6 +185,7 @@ const (
 	OldDataKept                Code = "old-data-kept"
 	UnsafeParameter            Code = "unsafe-parameter"
 	AsyncCommits               Code = "asynchronous-commits"
+	UnlistedReplica            Code = "unlisted-replica"
 	PartialRemoteApply         Code = "partial-remote-apply"
 	StandbyUnreachable         Code = "standby-unreachable"
 	ExtensionMissing           Code = "extension-missing"

@@ -29,7 +29,7 @@ type Action struct {
 }
 
 // LastResortWarning precedes an action that is a last resort.
-const LastResortWarning = "Last resort, may lose data."
+const LastResortWarning = "As a last resort, which may lose data:"
 
 // CheckRemedy returns an error if the first advice can lose data, or if a command that replaces the cluster data is not
 // marked as a last resort. An operator in a hurry pastes the first command. The tests apply it to every remedy.

@@ -74,6 +74,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkUnsafeParameters,
 	checkAsyncCommits,
 	checkRemoteApply,
+	checkReplicasAreListed,
 	checkExtensions,
 	checkApplyDelay,
 	checkStandbysAsMasters,

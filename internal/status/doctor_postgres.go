@@ -1,6 +1,7 @@
 package status
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -139,7 +140,7 @@ func checkAsyncCommits(f Facts) []event.Problem {
 // queries only if pgParameters has that setting (protocol.md K21).
 func checkRemoteApply(f Facts) []event.Problem {
 	settings := f.settings()
-	if !settings.Synchronous() || strings.EqualFold(settings.PGParameters["synchronous_commit"], "remote_apply") {
+	if !settings.Synchronous() || usesRemoteApply(settings) {
 		return nil
 	}
 
@@ -150,6 +151,36 @@ func checkRemoteApply(f Facts) []event.Problem {
 		problems = append(problems, event.PartialRemoteApply.Problem(c.Object).With(forAll, remove))
 	}
 	return problems
+}
+
+func usesRemoteApply(settings cluster.Settings) bool {
+	return strings.EqualFold(settings.PGParameters["synchronous_commit"], "remote_apply")
+}
+
+// checkReplicasAreListed finds the standbys of the read-only port that remote_apply doesn't cover.
+func checkReplicasAreListed(f Facts) []event.Problem {
+	settings := f.settings()
+	hasPort := slices.ContainsFunc(f.Status.Proxies, func(p Proxy) bool { return p.Replicas != nil })
+	if !hasPort || !settings.Synchronous() || !usesRemoteApply(settings) {
+		return nil
+	}
+	unlisted := f.keepersWhere(func(k Keeper) bool {
+		return k.Role == Standby && k.Sync != SyncStandby && k.Sync != Awaited && k.Settings.ServesReaders()
+	})
+	if len(unlisted) == 0 {
+		return nil
+	}
+
+	exclusions := map[string]cluster.KeeperSettings{}
+	for _, uid := range unlisted {
+		exclusions[uid] = cluster.KeeperSettings{ServesReplicaPort: new(false)}
+	}
+	exclude, _ := json.Marshal(map[string]any{"keepers": exclusions}) // it has only strings and booleans
+	standbys := len(f.keepersWhere(func(k Keeper) bool { return k.Role == Standby }))
+	return []event.Problem{event.UnlistedReplica.Problem(commaList(unlisted)).With(
+		patchSpec("wait for every standby that can be synchronous", fmt.Sprintf(`{"maxSynchronousStandbys": %d}`, standbys)),
+		patchSpec("keep the port away from the others", string(exclude)),
+	)}
 }
 
 // checkReadOnlyDatabases finds databases in which clients can't write by default.

@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -39,8 +40,12 @@ type Keeper struct {
 	RestartPending bool     `json:"restartPending,omitempty"`
 	Address        string   `json:"address,omitempty"`
 	Zone           string   `json:"zone,omitempty"`
-	// Priority is the keeper's --priority, or 0 if it can't be master.
+	// Priority is the keeper's priority, or 0 if it can't be master.
 	Priority int `json:"priority"`
+	// Settings is the keeper's section of the cluster spec.
+	Settings cluster.KeeperSettings `json:"settings,omitzero"`
+	// ApplicationName is the name of a standby in pg_stat_replication, and that of its slot.
+	ApplicationName string `json:"applicationName,omitempty"`
 
 	// DetailInProblem is true if one of Status.Problems repeats Detail.
 	DetailInProblem bool `json:"-"`
@@ -146,7 +151,8 @@ func (b *builder) keeper(uid string) Keeper {
 		State:      Idle,
 		PostgreSQL: formatVersion(version),
 		Zone:       info.Zone,
-		Priority:   info.EffectivePriority(),
+		Priority:   b.settings.Keepers[uid].EffectivePriority(info),
+		Settings:   b.settings.Keepers[uid],
 	}
 	if !b.Data.Keepers[uid].MayBeMaster() {
 		k.Priority = 0
@@ -200,7 +206,7 @@ func (b *builder) describeDB(k *Keeper, db *cluster.DB) {
 	case db.UID == b.master.UID:
 		k.Role = Master
 	default:
-		k.Sync = b.syncOf(db)
+		k.Sync, k.ApplicationName = b.syncOf(db), conf.ApplicationName(db.UID)
 	}
 	k.Timeline = db.Status.TimelineID
 	k.Address = formatAddress(db.Status.ListenAddress, db.Status.Port)

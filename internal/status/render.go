@@ -77,7 +77,12 @@ func problemItem(p event.Problem, s Style) string {
 func actionLines(a event.Action, s Style) string {
 	if a.LastResort {
 		a.LastResort = false
-		return "  " + s.colorize(Bad, event.LastResortWarning) + "\n" + actionLines(a, s)
+		text := "  " + s.colorize(Bad, event.LastResortWarning) + "\n"
+		s.Width -= 2
+		for line := range strings.Lines(actionLines(a, s)) {
+			text += "  " + line
+		}
+		return text
 	}
 	if a.Command == "" {
 		return s.lines("  "+Sentence(a.Do), "  ")

@@ -70,12 +70,46 @@ func notes(st Status) []string {
 	if slices.ContainsFunc(st.Keepers, func(k Keeper) bool { return k.RestartPending }) {
 		all = append(all, "* This PostgreSQL must be restarted to apply a changed parameter.")
 	}
+	all = append(all, applicationNames(st.Keepers)...)
 	for _, k := range st.Keepers {
+		if own := describeSettings(k.Settings); len(own) > 0 {
+			all = append(all, fmt.Sprintf("%s has its own settings: %s.", k.UID, strings.Join(own, ", ")))
+		}
 		if k.Detail != "" && !k.DetailInProblem && !hasQuantity(k) {
 			all = append(all, fmt.Sprintf("%s, %s: %s", k.UID, k.State, Sentence(k.Detail)))
 		}
 	}
 	return all
+}
+
+// applicationNames returns the note that leads from the names in pg_stat_replication to the keepers, or none.
+func applicationNames(keepers []Keeper) []string {
+	var names []string
+	for _, k := range keepers {
+		if k.ApplicationName != "" {
+			names = append(names, k.UID+" is "+k.ApplicationName)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"In pg_stat_replication, " + strings.Join(names, ", ") + "."}
+}
+
+func describeSettings(s cluster.KeeperSettings) (settings []string) {
+	for _, d := range cluster.Diff(cluster.KeeperSettings{}, s) {
+		name := strings.TrimPrefix(d.Path, "pgParameters.")
+		settings = append(settings, name+" "+strings.Trim(strings.Join(d.Added, ""), `"`))
+	}
+	return settings
+}
+
+// role returns the cell of that column. A keeper that is absent is no spare, even if it has no DB any more.
+func role(k Keeper) string {
+	if k.Role == Spare && k.IsAbsent() {
+		return "-"
+	}
+	return strings.TrimSpace(string(k.Sync) + " " + string(k.Role))
 }
 
 func scheduledNote(s cluster.ScheduledSwitchover, now time.Time) string {
@@ -99,7 +133,7 @@ func keeperColumns(keepers []Keeper) []column[Keeper] {
 	type keeper = Keeper
 	columns := []column[keeper]{
 		{title: "KEEPER", value: func(k keeper) string { return k.UID }},
-		{title: "ROLE", value: func(k keeper) string { return strings.TrimSpace(string(k.Sync) + " " + string(k.Role)) }},
+		{title: "ROLE", value: role},
 		{title: "STATE", value: keeperState, health: func(k keeper) Health { return k.State.Health() }},
 		{title: "TL", alignRight: true, value: timeline},
 		{title: "LAG", alignRight: true, value: func(k keeper) string { return lag(k.ReceiveLag, k.ReceiveDelay) }},

@@ -82,7 +82,7 @@ func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 	}
 	refuse("doesn't exist", "--to=keeper9")
 	refuse("already has the master", "--to="+master.UID)
-	refuse("can't take over: started with --can-be-master=false", "--to=keeper2")
+	refuse("can't take over: canBeMaster or --can-be-master is false", "--to=keeper2")
 	refuse("--timeout must be positive", "--timeout=0s")
 	other.Freeze()
 	harness.Await(t, 2*waitTimeout, "the standby is unhealthy", func() (string, bool) {

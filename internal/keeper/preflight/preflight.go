@@ -25,7 +25,6 @@ const (
 	// diskTimeout is how long the checks may take before the disk is reported as unresponsive.
 	diskTimeout = 10 * time.Second
 
-	maxPriority   = 1000
 	maxZoneLength = 63
 )
 
@@ -123,8 +122,8 @@ func checkNotRoot() error {
 
 // checkPlacement validates --priority and --zone.
 func (c *Config) checkPlacement() error {
-	if c.Priority < 0 || c.Priority > maxPriority {
-		return fmt.Errorf("--priority %d is not from 0 (never master) to %d", c.Priority, maxPriority)
+	if c.Priority < 0 || c.Priority > cluster.MaxPriority {
+		return fmt.Errorf("--priority %d is not from 0 (never master) to %d", c.Priority, cluster.MaxPriority)
 	}
 	if len(c.Zone) > maxZoneLength || c.Zone != cluster.Printable(c.Zone) {
 		return fmt.Errorf("--zone %s is not a name of at most %d printable characters",

@@ -278,6 +278,7 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 		// The sentinel is about to copy the report into the cluster spec. The files have values of the keeper's own, such
 		// as the empty archive_command of a promotion.
 		if db.Spec.IncludePreviousConfig {
+			desired = conf.CommonParameters(s.Cluster.Data, db, s.Stored.DB.InitParametersOf(db.UID))
 			inEffect = desired
 		}
 	}

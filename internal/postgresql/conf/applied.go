@@ -82,6 +82,9 @@ func WithoutRecovery(config Config) Config {
 // values, which may be secrets.
 func Diff(a, b Config) []string {
 	names := Changed(a.Parameters, b.Parameters)
+	if len(names) == 0 {
+		names = Changed(a.Common, b.Common)
+	}
 	if !slices.Equal(a.HBA, b.HBA) {
 		names = append(names, "pg_hba")
 	}
@@ -103,7 +106,8 @@ func Diff(a, b Config) []string {
 
 // Equal reports whether a and b configure an instance in the same way.
 func Equal(a, b Config) bool {
-	if !maps.Equal(a.Parameters, b.Parameters) || !slices.Equal(a.HBA, b.HBA) || a.Ident != b.Ident {
+	sameParameters := maps.Equal(a.Parameters, b.Parameters) && maps.Equal(a.Common, b.Common)
+	if !sameParameters || !slices.Equal(a.HBA, b.HBA) || a.Ident != b.Ident {
 		return false
 	}
 	if a.Recovery == nil || b.Recovery == nil {

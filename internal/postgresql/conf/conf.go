@@ -10,9 +10,12 @@ import "maps"
 // Config is the complete configuration of an instance.
 type Config struct {
 	Parameters map[string]string // of postgresql.conf, values unquoted
-	HBA        []string          // lines of pg_hba.conf
-	Ident      Ident
-	Recovery   *Recovery // nil: a primary
+	// Common has the cluster's values of those Parameters that this keeper has for itself, or "" for none. Copies of the
+	// data get these instead.
+	Common   map[string]string
+	HBA      []string // lines of pg_hba.conf
+	Ident    Ident
+	Recovery *Recovery // nil: a primary
 	// KeepsHints forbids a start to turn WALLogHints on, even after a clean shutdown (protocol.md K37). It is in no file,
 	// and means nothing to a running instance.
 	KeepsHints bool

@@ -33,7 +33,8 @@ func isInstanceParameter(name string) bool {
 	}, strings.ToLower(name))
 }
 
-// MainFile returns the text of postgresql.conf. Together with its InstanceFile, it has the effect of File.
+// MainFile returns the text of postgresql.conf. Together with its InstanceFile and the KeeperPart, it has
+// the effect of File.
 func MainFile(c Config) string {
 	own := maps.Clone(c.Parameters)
 	maps.DeleteFunc(own, func(name, _ string) bool { return !isInstanceParameter(name) || c.Recovery.sets(name) })
@@ -43,6 +44,11 @@ func MainFile(c Config) string {
 	for name, value := range c.Parameters {
 		if !isInstanceParameter(name) {
 			portable[name] = value
+		}
+	}
+	for name, value := range c.Common {
+		if portable[name] = value; value == "" {
+			delete(portable, name)
 		}
 	}
 
@@ -65,6 +71,29 @@ func InstanceFile(mainFile string) string {
 		}
 	}
 	return b.String()
+}
+
+// keeperHeading begins the last part of InstanceFileName, which has the parameters that the keeper has for itself.
+// postgresql.conf doesn't repeat them, so no copy of the data gets them.
+const keeperHeading = "# The settings of this keeper alone.\n"
+
+// KeeperPart returns that part for the configuration.
+func KeeperPart(c Config) string {
+	own := maps.Clone(c.Parameters)
+	maps.DeleteFunc(own, func(name, _ string) bool {
+		_, isOwn := c.Common[name]
+		return !isOwn
+	})
+	if len(own) == 0 {
+		return ""
+	}
+	return keeperHeading + File(Config{Parameters: own})
+}
+
+// CutKeeperPart returns the text of InstanceFileName without its KeeperPart, and whether it had one.
+func CutKeeperPart(text string) (rest string, found bool) {
+	rest, _, found = strings.Cut(text, keeperHeading)
+	return rest, found
 }
 
 // sets reports whether the recovery settings have a parameter. r may be nil.

@@ -3,6 +3,7 @@ package conf
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
@@ -173,6 +174,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	config := Config{
 		Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode), KeepsHints: r.CrashedAsPrimary,
 	}
+	config.Common = r.commonValues()
 	config.HasNewLibraries = len(r.LastGood.newLibraries(config)) > 0
 	config.DropsSyncedSlots = r.dropsSyncedSlots(mode)
 	return config
@@ -235,6 +237,26 @@ func DesiredParameters(db *cluster.DB, initParameters map[string]string) map[str
 	}
 	maps.Copy(desired, db.Spec.PGParameters)
 	return desired
+}
+
+// CommonParameters returns DesiredParameters without the keeper's own values.
+func CommonParameters(cd *cluster.ClusterData, db *cluster.DB, initParameters map[string]string) map[string]string {
+	spec := *db.Spec
+	spec.PGParameters = cd.Cluster.Spec.Settings().PGParameters
+	return DesiredParameters(&cluster.DB{Spec: &spec}, initParameters)
+}
+
+// commonValues returns Config.Common.
+func (r Renderer) commonValues() (values map[string]string) {
+	for name := range r.Data.Cluster.Spec.Keepers[r.DB.Spec.KeeperUID].PGParameters {
+		if name = strings.ToLower(name); cluster.IsKeeperParameter(name) {
+			if values == nil {
+				values = map[string]string{}
+			}
+			values[name] = CommonParameters(r.Data, r.DB, r.InitParameters)[name]
+		}
+	}
+	return values
 }
 
 // hasNoWALSource reports whether the instance can't get WAL until the cluster data changes. It is false if the user

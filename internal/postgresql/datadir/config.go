@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"maps"
 	"os"
 
@@ -46,7 +47,7 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool) error {
 		}
 		return f.Write(c)
 	}
-	if err := f.RecreateInstanceFile(); err != nil {
+	if err := errors.Join(f.RecreateInstanceFile(), f.removeKeeperPart()); err != nil {
 		return err
 	}
 	includes, err := f.originalIncludes()
@@ -79,7 +80,8 @@ func (f Config) Write(c conf.Config) error {
 
 	// In this order, no crash leaves a postgresql.conf that relies on a missing file for its synchronous standbys.
 	mainFile := conf.MainFile(c)
-	if err := fileutil.WriteDurably(f.layout.Path(layout.InstanceConf), conf.InstanceFile(mainFile)); err != nil {
+	instanceFile := conf.InstanceFile(mainFile) + conf.KeeperPart(c)
+	if err := fileutil.WriteDurably(f.layout.Path(layout.InstanceConf), instanceFile); err != nil {
 		return err
 	}
 	return f.write(c, mainFile, layout.MainConf, layout.HBAConf)
@@ -94,6 +96,16 @@ func (f Config) RecreateInstanceFile() error {
 		return err
 	}
 	return fileutil.WriteDurably(path, text)
+}
+
+// removeKeeperPart keeps a new cluster from importing the parameters that a keeper has had for itself.
+func (f Config) removeKeeperPart() error {
+	path := f.layout.Path(layout.InstanceConf)
+	text, err := fileutil.ReadOptional(path)
+	if rest, found := conf.CutKeeperPart(text); found {
+		return fileutil.WriteDurably(path, rest)
+	}
+	return err
 }
 
 // writeIdent replaces or restores pg_ident.conf. The first replacement saves the operator's file.

@@ -49,7 +49,8 @@ func Standbys(
 		db := cd.DBs[uid]
 		isStandby := db != master && db.Spec.Role == cluster.RoleStandby
 		state := stateOf(db, keepers)
-		if !isStandby || !db.Status.Healthy || state.Primary {
+		servesReaders := cd.Cluster.Spec.Keepers[db.Spec.KeeperUID].ServesReaders()
+		if !isStandby || !servesReaders || !db.Status.Healthy || state.Primary {
 			continue
 		}
 

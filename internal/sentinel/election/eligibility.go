@@ -18,7 +18,7 @@ type Reason string
 const (
 	Unhealthy      Reason = "unhealthy"
 	NotConverged   Reason = "latest change not applied"
-	CannotBeMaster Reason = "started with --can-be-master=false"
+	CannotBeMaster Reason = "canBeMaster or --can-be-master is false"
 )
 
 // ShuttingDown is the reason of a member whose keeper would stop before it has served a client. Its election would

@@ -42,7 +42,7 @@ func ExplainNoCandidates(c *Cluster) string {
 		if m.CanBeMaster {
 			keepers = append(keepers, m.KeeperUID)
 		} else {
-			keepers = append(keepers, m.KeeperUID+" (restarted with --can-be-master)")
+			keepers = append(keepers, m.KeeperUID+" (once it may be the master)")
 		}
 	}
 	return fmt.Sprintf("only %s every acknowledged commit: one of these keepers must return: %s",

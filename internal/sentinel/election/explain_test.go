@@ -17,7 +17,7 @@ func TestExplainNoCandidatesNamesKeepersThatMustReturn(t *testing.T) {
 	}{
 		{fixture.All(), "ka, kb, km"},
 		{func(f *fixture.Cluster) { f.A.Keeper.Status.CanBeMaster = new(true) }, "ka, kb, km"},
-		{fixture.NeverMaster("a"), "ka (restarted with --can-be-master), kb, km"},
+		{fixture.NeverMaster("a"), "ka (once it may be the master), kb, km"},
 		{fixture.InSync("b"), "kb, km"},
 		{fixture.All(fixture.InSync(), fixture.Elected, listedAtElection("a")), "km"}, // it runs, and has not followed
 		{fixture.All(fixture.InSync(), fixture.Elected, listedAtElection("a"), fixture.ReportedUnhealthy("a")), "ka, km"},

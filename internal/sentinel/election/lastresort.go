@@ -67,7 +67,7 @@ func chooseBetweenHistories(c *Cluster) (loss string, remedy []event.Action) {
 
 func adopt(c *Cluster, keeper, do string) event.Action {
 	if !c.Data.Keepers[keeper].MayBeMaster() {
-		do += " (first restart " + keeper + " with --can-be-master)"
+		do += " (first allow " + keeper + " to be the master, with canBeMaster or --can-be-master)"
 	}
 	if m := c.MemberOf(keeper); m != nil && !m.IsSound() {
 		do += " (afterwards, " + m.Soundness.Repair() + ")"

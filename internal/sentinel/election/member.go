@@ -62,9 +62,11 @@ type Member struct {
 	ForceFailed bool
 	// DisksHealthy is false if a disk is degraded, or was within detector.DiskRecoveryInterval.
 	DisksHealthy bool
-	// CanBeMaster and CanBeSynchronous say what the keeper's flags allow.
+	// CanBeMaster and CanBeSynchronous say what the keeper's flags and its section of the spec allow.
 	CanBeMaster      bool
 	CanBeSynchronous bool
+	// Priority is the keeper's preference as the master.
+	Priority int
 	// WithholdsGrants is true if no proxy gets a grant from the keeper, so clients may be unable to reach the DB.
 	WithholdsGrants bool
 	// Isolated is true if tests have shown that no proxy, or too few standbys, can connect to the DB (protocol.md W7).
@@ -142,6 +144,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 		DisksHealthy:        d.DisksHealthy(db.Spec.KeeperUID),
 		CanBeMaster:         keeper.MayBeMaster(),
 		CanBeSynchronous:    keeper.MayBeSynchronous(),
+		Priority:            d.Settings.Keepers[db.Spec.KeeperUID].EffectivePriority(obs.Info),
 		WithholdsGrants:     d.WithholdsGrants(db.Spec.KeeperUID),
 		MayBeLegacy:         obs.MayBeLegacy(),
 		Leaving:             obs.Info.Draining || obs.Info.Stopping || reinitializing,
@@ -251,9 +254,6 @@ func (m *Member) IsSound() bool { return m.Soundness.Severity() == cluster.Sound
 
 // GivesWrongResults reports whether only an operator may make the member the master (protocol.md S28).
 func (m *Member) GivesWrongResults() bool { return m.Soundness.Severity() == cluster.GivesWrongResults }
-
-// Priority returns how much operators prefer the member's keeper as the master.
-func (m *Member) Priority() int { return m.Keeper.Info.EffectivePriority() }
 
 // SupportsSwitchover reports whether the member's keeper is known to run and to support switchovers.
 func (m *Member) SupportsSwitchover() bool {

@@ -36,7 +36,7 @@ func sortByProgress(members []*Member, zone string) {
 			cmp.Compare(len(a.MissingSlots), len(b.MissingSlots)),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			trueFirst(a.promotesQuickly(), b.promotesQuickly()),
-			cmp.Compare(b.Priority(), a.Priority()),
+			cmp.Compare(b.Priority, a.Priority),
 			trueFirst(a.isIn(zone), b.isIn(zone)),
 			cmp.Compare(b.ReplayPosition, a.ReplayPosition),
 			cmp.Compare(a.UID, b.UID), // so that all sentinels agree
@@ -56,7 +56,7 @@ func SortByPreference(members []*Member, zone string) {
 			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			cmp.Compare(len(a.MissingSlots), len(b.MissingSlots)),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
-			cmp.Compare(b.Priority(), a.Priority()),
+			cmp.Compare(b.Priority, a.Priority),
 			trueFirst(a.isIn(zone), b.isIn(zone)),
 		)
 	})

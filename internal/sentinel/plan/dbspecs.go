@@ -15,7 +15,7 @@ func copySettings(d *draft) {
 		spec := db.Spec
 		spec.RequestTimeout = d.settings.RequestTimeout
 		spec.SetRestartSettings(d.settings.RestartSettings())
-		spec.PGParameters = d.settings.PGParameters
+		spec.PGParameters = d.settings.ForKeeper(spec.KeeperUID).PGParameters
 		spec.PGHBA = d.settings.PGHBA
 		spec.PGIdent = d.settings.PGIdent
 		spec.PGIdentRemoved = hadIdent && d.settings.PGIdent == nil

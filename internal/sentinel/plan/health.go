@@ -53,6 +53,7 @@ func recordKeeper(d *draft, k *cluster.Keeper) {
 		status.CanBeMaster = observed.Info.CanBeMaster
 		status.CanBeSynchronousReplica = observed.Info.CanBeSynchronousReplica
 	}
+	d.settings.Keepers[k.UID].Override(status)
 
 	verdict := d.detector.Keeper(k.UID)
 	healthy := verdict.Healthy(status.Healthy)

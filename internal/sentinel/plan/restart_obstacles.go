@@ -246,7 +246,7 @@ func (p *restartPlanner) isRestarting(m restartMember) bool {
 // instanceCause returns "" if the instance is known to run, and its keeper has applied the cluster spec. Until then,
 // the keeper's report doesn't show whether a restart is due.
 func (p *restartPlanner) instanceCause(m restartMember) RestartCause {
-	hasSettings := maps.Equal(m.Spec.PGParameters, p.settings.PGParameters) &&
+	hasSettings := maps.Equal(m.Spec.PGParameters, p.settings.ForKeeper(m.keeper).PGParameters) &&
 		m.Spec.RestartSettings() == p.settings.RestartSettings()
 
 	switch {

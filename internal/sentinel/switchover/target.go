@@ -244,7 +244,7 @@ func checkKeeper(c *election.Cluster, keeperUID string) cluster.SwitchoverRefusa
 	case len(m.TargetDisqualifiers) > 0:
 		return disqualified(c.Describe(m, m.TargetDisqualifiers[0]), cluster.RefusalTemporary)
 	case needsSync && !m.CanBeSynchronous:
-		return disqualified("started with --can-be-synchronous-replica=false, "+
+		return disqualified("canBeSynchronousReplica or --can-be-synchronous-replica is false, "+
 			"and only synchronous standbys have every commit", cluster.RefusalPermanent)
 	case needsSync: // the standby is being listed; see NextMaster
 		return refuse(cluster.RefusalPending,

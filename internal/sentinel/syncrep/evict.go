@@ -28,6 +28,8 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 		return true
 	case m.State == election.Failed || m.State == election.Invalid:
 		return true
+	case !m.CanBeSynchronous && c.Settings.MinSynchronousStandbys == 0:
+		return true
 	case isDisconnected(c, m) && alternatives(c, m) > 0:
 		return true
 	case isOutpaced(c, m), replayHoldsUpCommits(c, m), judge.ServesBetterWithout(c, m):
@@ -37,7 +39,7 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 	}
 
 	// Such a standby still confirms commits, so it leaves only if that costs nothing.
-	isUnwanted := m.Leaving || m.Unverified
+	isUnwanted := m.Leaving || m.Unverified || !m.CanBeSynchronous
 	return isUnwanted && EnoughWithout(c, m)
 }
 

@@ -86,13 +86,13 @@ func preferPriority(c *election.Cluster, list, current []string, available []*el
 	best, highest := bestStanding(c, list), 0
 	for _, uid := range list {
 		if m := c.Member(uid); standingOf(m) == best {
-			highest = max(highest, m.Priority())
+			highest = max(highest, m.Priority)
 		}
 	}
 
-	byPriority := func(a, b *election.Member) int { return cmp.Compare(b.Priority(), a.Priority()) }
+	byPriority := func(a, b *election.Member) int { return cmp.Compare(b.Priority, a.Priority) }
 	for _, m := range slices.SortedStableFunc(slices.Values(available), byPriority) {
-		isPreferred := m.CanBeMaster && standingOf(m) == best && m.Priority() > highest
+		isPreferred := m.CanBeMaster && standingOf(m) == best && m.Priority > highest
 		isProven := slices.Contains(current, m.UID) || c.Timer.Expired(relistDeadline(m))
 		if !isPreferred || !isProven || !keepsUp(c, m) {
 			continue

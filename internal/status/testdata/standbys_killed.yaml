@@ -22,6 +22,7 @@ keepers:
     postgresql: "17.2"
     address: "10.0.0.2:5432"
     priority: 100
+    applicationName: "stolon_db1"
   - uid: "keeper2"
     role: "standby"
     state: "silent"
@@ -31,6 +32,7 @@ keepers:
     postgresql: "17.2"
     address: "10.0.0.3:5432"
     priority: 100
+    applicationName: "stolon_db2"
 sentinels:
   - uid: "db1-5a1c07de"
     state: "leading"

@@ -187,6 +187,22 @@ check_direct_clients() {
 	want_all_rows
 }
 
+check_own_settings() {
+	local line="hostssl all reports $(address controller)/32 scram-sha-256" uid
+	playbook_stops "can't have its own fsync" --limit db1 "-e '{stolon_spec: {keepers: {db1: {pgParameters: {fsync: false}}}}}'"
+	control <<<"mkdir -p ~/cluster/host_vars && echo 'stolon_keeper: {priority: 7, pgParameters: {work_mem: 7MB}}' >~/cluster/host_vars/db1.yml"
+	playbook --limit db2 "-e '{stolon_extra_hba: [$line]}'"
+	uid=$(on db1 <<<"stolonctl spec | jq -r '.keepers | keys[]'")
+	[ "$uid" = db1 ] || die "the spec has settings for '$uid'"
+	[ "$(on db1 <<<"stolon-psql -At -h $(address db1) -p 5433 -c 'show work_mem' </dev/null")" = 7MB ] || die "db1 lacks its own work_mem"
+	[ "$(on db1 <<<"stolonctl spec | jq -r '.pgHBA[0]'")" = "$line" ] || die "pgHBA lacks stolon_extra_hba"
+	control <<<"echo 'stolon_keeper: null' >~/cluster/host_vars/db1.yml"
+	playbook_stops "below its stolon_keeper"
+	control <<<"rm -r ~/cluster/host_vars"
+	on db1 <<<"stolonctl update --patch 'keepers: null'"
+	want_all_rows
+}
+
 check_update() {
 	local before
 	before=$(postmasters)
@@ -292,6 +308,7 @@ part_ansible() {
 	check_stopped_keeper
 	check_spec
 	check_direct_clients
+	check_own_settings
 	check_update
 	check_losses
 	check_new_machines

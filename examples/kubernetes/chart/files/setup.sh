@@ -58,9 +58,10 @@ write_patch() {
     | del(.role, .standbyConfig, .initMode, .newConfig, .pitrConfig, .existingConfig, .mergePgParameters)
   ' /tmp/values.json >/tmp/spec.json
   jq --slurpfile spec /tmp/spec.json --slurpfile stored /tmp/stored.json --slurpfile data /tmp/data.json '
+    def nulls: if type == "object" then map_values(nulls) else null end;
     (["archive_command", "restore_command"] + ($data[0].cluster.status.upgrade.pgParameters // {} | keys)) as $kept |
     (.metadata.annotations["stolon-applied-spec"] | values | fromjson) // null | . as $previous
-    | . // {} | with_entries(if .key == "pgParameters" then .value |= map_values(null) else .value = null end) * $spec[0]
+    | . // {} | with_entries(if .key | IN("pgParameters", "keepers") then .value |= nulls else .value = null end) * $spec[0]
     | delpaths([($kept[] | ["pgParameters", .]) | . as $path
       | select($stored[0] | getpath($path))
       | select($previous == null or ($previous | getpath($path)) == ($spec[0] | getpath($path)))])

@@ -8,6 +8,7 @@ stolon_spec: {}
 stolon_dns_names: []
 stolon_replica_port: ""
 stolon_direct_networks: []
+stolon_extra_hba: []
 stolon_renew_days: 60
 stolon_timeout: 300
 

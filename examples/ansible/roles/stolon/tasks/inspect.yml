@@ -56,6 +56,10 @@
           - ok: "{{ stolon_direct_networks is sequence and stolon_direct_networks is not string and stolon_direct_networks is not mapping
                     and stolon_direct_networks | map('string') | reject('match', '[0-9]+([.][0-9]+){3}/[0-9]+$') | list == [] }}"
             advice: Give stolon_direct_networks as a list of IPv4 networks with their prefix lengths, such as [10.1.0.0/16].
+          - ok: "{{ stolon_extra_hba is sequence and stolon_extra_hba is not string and stolon_extra_hba is not mapping }}"
+            advice: Give stolon_extra_hba as a list of lines of pg_hba.conf.
+          - ok: "{{ stolon_keeper_sections.values() | reject('mapping') | list == [] }}"
+            advice: Indent the settings of a machine below its stolon_keeper, or remove that variable.
           - ok: "{{ stolon_spec is mapping }}"
             advice: Indent the fields of the specification below stolon_spec, or remove that variable.
           - ok: "{{ stolon_spec.maxStandbysPerSender | default(stolon_database_hosts | length) | int >= stolon_database_hosts | length - 1 }}"

@@ -2,15 +2,15 @@
 - name: Initialise the cluster
   ansible.builtin.command:
     cmd: "{{ stolon_ctl }} init --yes --if-not-exists --file -"
-    stdin: "{{ stolon_initial_spec | combine(stolon_standby_limit, stolon_restore_spec if stolon_restore else stolon_new_spec, recursive=true) | to_json }}"
+    stdin: "{{ stolon_initial_spec | combine(stolon_machines_spec, stolon_restore_spec if stolon_restore else stolon_new_spec, recursive=true) | to_json }}"
   when: stolon_store_is_empty and inventory_hostname == stolon_admin_host
   changed_when: true
 
-- name: Admit the standbys of new machines
+- name: Admit the standbys of new machines, with their own settings
   ansible.builtin.command:
     cmd: "{{ stolon_ctl }} update --no-wait --patch --file -"
-    stdin: "{{ stolon_standby_limit | to_json }}"
-  when: stolon_standby_limit | length > 0 and stolon_is_database and stolon_is_new and stolon_cluster_exists
+    stdin: "{{ stolon_machines_spec | to_json }}"
+  when: stolon_machines_spec | length > 0 and stolon_is_database and stolon_is_new and stolon_cluster_exists
   throttle: 1
   changed_when: true
 

@@ -175,7 +175,8 @@ stolon_stanza: "{{ stolon_stanzas | selectattr('name', 'eq', stolon_backup_stanz
 stolon_needs_first_backup: "{{ stolon_manages_backups and not ansible_check_mode and not (stolon_stanza.backup and stolon_makes_backups) }}"
 
 stolon_hba: >-
-  {{ (stolon_proxy_hosts | map('extract', stolon_addresses) | sort | map('regex_replace', '$', '/32') | list + stolon_direct_networks)
+  {{ stolon_extra_hba
+     + (stolon_proxy_hosts | map('extract', stolon_addresses) | sort | map('regex_replace', '$', '/32') | list + stolon_direct_networks)
      | map('regex_replace', '^(.+)$', 'hostssl all all \1 scram-sha-256') | list }}
 
 # stolon_spec is applied afterwards, so that a mistake in it can be corrected in a running cluster.
@@ -209,9 +210,14 @@ stolon_restore_spec:
 stolon_standby_limit: >-
   {{ {'maxStandbysPerSender': stolon_spec.maxStandbysPerSender | default(stolon_database_hosts | length - 1)}
      if stolon_database_hosts | length > 4 or 'maxStandbysPerSender' in stolon_spec else {} }}
+# A machine's own stolon_keeper must be in the specification before its keeper starts.
+stolon_special_hosts: "{{ stolon_database_hosts | map('extract', hostvars) | selectattr('stolon_keeper', 'defined') | map(attribute='inventory_hostname') | list }}"
+stolon_keeper_sections: >-
+  {{ dict(stolon_special_hosts | map('extract', stolon_uids) | zip(stolon_special_hosts | map('extract', hostvars, 'stolon_keeper'))) }}
+stolon_machines_spec: "{{ stolon_standby_limit | combine({'keepers': stolon_keeper_sections} if stolon_special_hosts else {}) }}"
 stolon_spec_patch: >-
   {{ {'pgHBA': stolon_hba}
      | combine({'directClients': true} if stolon_direct_networks else {})
-     | combine(stolon_standby_limit)
+     | combine(stolon_machines_spec)
      | combine({'pgParameters': stolon_archive_parameters} if stolon_manages_backups else {})
      | combine(stolon_spec, recursive=true) }}
