@@ -47,7 +47,8 @@ func TestPatchOfAKeeperKeepsItsOtherSettings(t *testing.T) {
 		"keepers": {"a": {"priority": 5, "pgParameters": {"work_mem": 2, "log_connections": true}}}}`)
 	s = patched(t, s, `{"keepers": {"a": {"pgParameters": {"LOG_CONNECTIONS": null}}}}`)
 
-	if got := s.Settings().ForKeeper("a").PGParameters; !maps.Equal(got, map[string]string{"work_mem": "2", "jit": "true"}) {
+	want := map[string]string{"work_mem": "2", "jit": "true"}
+	if got := s.Settings().ForKeeper("a").PGParameters; !maps.Equal(got, want) {
 		t.Errorf("the keeper has %v", got)
 	}
 	if got := s.Settings().ForKeeper("b").PGParameters["work_mem"]; got != "1" {

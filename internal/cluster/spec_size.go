@@ -16,7 +16,8 @@ func (s *Spec) DataSize(instances int) int {
 	// The parameters are in a DB's spec and in its status. Only the master and a former one have the rest.
 	ofEachDB := size(s.PGHBA, s.PGIdent, s.PGParameters, s.PGParameters)
 	ofMasters := size(s.StandbyConfig, s.PITRConfig, s.AdditionalMasterReplicationSlots)
-	return size(s, s.extensions(), s.Keepers, s.Keepers) + instances*(ofEachDB+bytesPerInstance) + min(instances, 2)*ofMasters
+	once := size(s, s.extensions(), s.Keepers, s.Keepers)
+	return once + instances*(ofEachDB+bytesPerInstance) + min(instances, 2)*ofMasters
 }
 
 // CheckSize returns an error if the DataSize exceeds limit, which is 0 for none.

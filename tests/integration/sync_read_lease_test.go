@@ -32,7 +32,9 @@ type leaseCluster struct {
 
 func startLeaseCluster(t *testing.T) *leaseCluster {
 	parameters := harness.Parameters(map[string]string{"max_prepared_transactions": "2"})
-	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "60s", "pgParameters": parameters})
+	spec := harness.FastSpec(harness.Spec{
+		"synchronousReplication": true, "failInterval": "60s", "pgParameters": parameters,
+	})
 	c := &leaseCluster{Cluster: harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec}), t: t}
 	c.AwaitSynchronous(waitTimeout)
 	master, standbys := c.Roles()
