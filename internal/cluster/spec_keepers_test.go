@@ -22,7 +22,7 @@ func patched(t *testing.T, s *Spec, text string) *Spec {
 
 func TestKeeperSettingsAreValidated(t *testing.T) {
 	for section, want := range map[string]string{
-		"a: {priority: 0, pgParameters: {Work_Mem: 1, auto_explain.log_analyze: on, enable_seqscan: off}}": "",
+		"a: {priority: 0, pgParameters: {Work_Mem: 1, auto_explain.log_wal: on, log_replication_commands: on}}": "",
 
 		"pg-c: {}":                                   "did you mean pg_c?",
 		"a: {priority: 1001}":                        "keepers.a.priority must be at most 1000",

@@ -97,9 +97,13 @@ func applicationNames(keepers []Keeper) []string {
 }
 
 func describeSettings(s cluster.KeeperSettings) (settings []string) {
+	parameters := s.PGParameters
+	s.PGParameters = nil
 	for _, d := range cluster.Diff(cluster.KeeperSettings{}, s) {
-		name := strings.TrimPrefix(d.Path, "pgParameters.")
-		settings = append(settings, name+" "+strings.Trim(strings.Join(d.Added, ""), `"`))
+		settings = append(settings, d.Path+" "+strings.Join(d.Added, ""))
+	}
+	for _, name := range cluster.SortedKeys(parameters) {
+		settings = append(settings, name+" "+parameters[name])
 	}
 	return settings
 }

@@ -75,6 +75,11 @@ var scenarios = []struct {
 		info.AwaitsReadLease, info.Checkup = true, &cluster.Checkup{CommitGuard: true}
 		s.Keepers["keeper0"] = info
 	}},
+	{"keeper_with_own_settings", status.Healthy, func(s *fixture) {
+		s.Data.Cluster.Spec.Keepers = map[string]cluster.KeeperSettings{"keeper2": {
+			Priority: new(uint16(50)), ServesReplicaPort: new(false), PGParameters: map[string]string{"work_mem": "1GB"},
+		}}
+	}},
 	{"switchover_prepares", status.Healthy, func(s *fixture) {
 		s.Switchover = &cluster.Switchover{Master: "db0", Target: "db1", Phase: cluster.Preparing}
 	}},

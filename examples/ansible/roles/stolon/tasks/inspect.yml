@@ -10,7 +10,7 @@
           The role doesn't know {{ stolon_unknown | join(', ') }}. Correct the name; doc/getting-started/install.md lists the
           variables and the groups.
       vars:
-        stolon_known: "{{ lookup('file', role_path + '/defaults/main.yml') | from_yaml | list + ['stolon_address'] + stolon_requests }}"
+        stolon_known: "{{ lookup('file', role_path + '/defaults/main.yml') | from_yaml | list + ['stolon_address', 'stolon_keeper'] + stolon_requests }}"
         stolon_given: "{{ groups.all | map('extract', hostvars) | map('list') | flatten | unique }}"
         stolon_unknown: >-
           {{ stolon_given | select('match', '(?i)stolon_') | difference(stolon_known)
