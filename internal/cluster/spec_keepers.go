@@ -99,8 +99,8 @@ var clusterWideParameters = []struct {
 	{anyOf(strings.Join(StandbyMinimums(), " ")), "a standby must have at least its master's value"},
 	{anyOf("ssl* password_* krb_* gss_* scram_* md5_* oauth_* *_libraries *_file *_permissions log_file_mode " +
 		"row_security authentication_timeout"), "it concerns security"},
-	{anyOf("primary_* recovery_* restore_command *sync*_standby_* max_*replication* wal_level wal_keep_size wal_sender_* " +
-		"wal_receiver_* max_slot_* hot_standby track_commit_timestamp"), "it concerns replication"},
+	{anyOf("primary_* recovery_* restore_command *sync*_standby_* max_*replication* wal_level wal_keep_size " +
+		"wal_sender_* wal_receiver_* max_slot_* hot_standby track_commit_timestamp"), "it concerns replication"},
 	{anyOf("fsync synchronous_commit full_page_writes wal_sync_method wal_log_hints wal_writer_* data_* archive_* " +
 		"checkpoint_* commit_delay *_wal_size ignore_* zero_damaged_pages"), "it concerns durability"},
 	{anyOf("timezone* datestyle intervalstyle lc_* search_path default_transaction_* default_text_search_config " +
