@@ -188,7 +188,8 @@ check_direct_clients() {
 }
 
 check_own_settings() {
-	local line="hostssl all reports $(address controller)/32 scram-sha-256" uid
+	local line uid
+	line="hostssl all reports $(address controller)/32 scram-sha-256"
 	playbook_stops "can't have its own fsync" --limit db1 "-e '{stolon_spec: {keepers: {db1: {pgParameters: {fsync: false}}}}}'"
 	control <<<"mkdir -p ~/cluster/host_vars && echo 'stolon_keeper: {priority: 7, pgParameters: {work_mem: 7MB}}' >~/cluster/host_vars/db1.yml"
 	playbook --limit db2 "-e '{stolon_extra_hba: [$line]}'"
