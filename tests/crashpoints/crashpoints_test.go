@@ -88,7 +88,7 @@ func record(t *testing.T, env *environment, s scenario) []point {
 // The compiler finds a new method that package intercept doesn't know, and this test finds a new interface.
 func TestEveryInterfaceIsIntercepted(t *testing.T) {
 	intercepted := []string{"Postmaster", "Client", "DataDirectory", "Upgrader", "Backlog", "Files"}
-	changeNothing := []string{"DataReader", "PeerListener", "Prober", "Metrics"}
+	changeNothing := []string{"DataReader", "PeerListener", "Prober", "Metrics", "Environment"}
 	// The same idempotent check is called ten times a second beside the steps, so no call of it is a point in a sequence.
 	polled := []string{"Tablespaces"}
 	for field := range reflect.TypeFor[keeper.Options]().Fields() {
