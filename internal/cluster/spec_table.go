@@ -360,7 +360,7 @@ var specTable = []specRow{
 		page:         "operations/proxy.md#clients-that-bypass-the-proxies",
 		description: "Whether a replaced master is also kept from answering clients that bypass the proxies. It needs " +
 			"synchronousReplication. Reads then wait whenever commits have waited for 2 s, except those of superusers, " +
-			"and the failover of a killed master takes up to 2.5 s.",
+			"and the failover of a killed master takes up to 2.5 s longer.",
 	},
 	{
 		path:         "silenceTimeout",
