@@ -247,13 +247,16 @@ func CommonParameters(cd *cluster.ClusterData, db *cluster.DB, initParameters ma
 }
 
 // commonValues returns Config.Common.
-func (r Renderer) commonValues() (values map[string]string) {
-	for name := range r.Data.Cluster.Spec.Keepers[r.DB.Spec.KeeperUID].PGParameters {
+func (r Renderer) commonValues() map[string]string {
+	own := r.Data.Cluster.Spec.Keepers[r.DB.Spec.KeeperUID].PGParameters
+	if len(own) == 0 {
+		return nil
+	}
+
+	values, common := map[string]string{}, CommonParameters(r.Data, r.DB, r.InitParameters)
+	for name := range own {
 		if name = strings.ToLower(name); cluster.IsKeeperParameter(name) {
-			if values == nil {
-				values = map[string]string{}
-			}
-			values[name] = CommonParameters(r.Data, r.DB, r.InitParameters)[name]
+			values[name] = common[name]
 		}
 	}
 	return values
