@@ -55,6 +55,7 @@ type options struct {
 
 	initialSpecFile string
 	statusPage      bool
+	lastBackupFile  string
 }
 
 func (o *options) addFlags(fs *pflag.FlagSet) {
@@ -65,6 +66,8 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 		"file with a cluster spec, JSON, from which a cluster is created if the store has no cluster data")
 	fs.BoolVar(&o.statusPage, "status-page", true,
 		"serve a read-only status page for browsers at --metrics-listen-address")
+	fs.StringVar(&o.lastBackupFile, "last-backup-file", "",
+		"file that was modified when the last backup ended, whose age the status page shows")
 }
 
 func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
@@ -78,7 +81,9 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		if o.statusPage {
-			page, err := live.New(s.Store, o.ClusterName, o.StoreConfig.Timeout)
+			page, err := live.New(s.Store, live.PageOptions{
+				ClusterName: o.ClusterName, StoreTimeout: o.StoreConfig.Timeout, LastBackupFile: o.lastBackupFile,
+			})
 			if err != nil {
 				return fmt.Errorf("cannot create the status page: %w", err)
 			}

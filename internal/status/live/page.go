@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"context"
 	"embed"
+	"errors"
 	"fmt"
 	"html/template"
+	"io/fs"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -37,12 +40,20 @@ type Store interface {
 	State(ctx context.Context) (*store.State, error)
 }
 
+// PageOptions configure a Page.
+type PageOptions struct {
+	ClusterName  string
+	StoreTimeout time.Duration
+	// LastBackupFile was modified when the last backup ended, and is missing if there is none. If it is "", the page
+	// doesn't mention backups.
+	LastBackupFile string
+}
+
 // Page is the status page of one cluster. It is safe for concurrent use.
 type Page struct {
-	store        Store
-	clusterName  string
-	storeTimeout time.Duration
-	templates    *template.Template
+	store     Store
+	opts      PageOptions
+	templates *template.Template
 
 	mu         sync.Mutex // held while the store is read, so that concurrent requests share the result
 	rendered   template.HTML
@@ -53,7 +64,7 @@ type Page struct {
 }
 
 // New returns the page of a cluster.
-func New(st Store, clusterName string, storeTimeout time.Duration) (*Page, error) {
+func New(st Store, opts PageOptions) (*Page, error) {
 	templates, err := template.New("").Funcs(template.FuncMap{
 		"sentence":          status.Sentence,
 		"lastResortWarning": func() string { return event.LastResortWarning },
@@ -65,7 +76,7 @@ func New(st Store, clusterName string, storeTimeout time.Duration) (*Page, error
 	if err != nil {
 		return nil, fmt.Errorf("parse the status page: %w", err)
 	}
-	return &Page{store: st, clusterName: clusterName, storeTimeout: storeTimeout, templates: templates}, nil
+	return &Page{store: st, opts: opts, templates: templates}, nil
 }
 
 // Serve registers the page at the root of mux, and its resources below /status/.
@@ -95,7 +106,7 @@ func serveFile(name, contentType string) http.HandlerFunc {
 
 func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 	var page bytes.Buffer
-	data := map[string]any{"Name": p.clusterName, "Cluster": p.renderCluster(r.Context())}
+	data := map[string]any{"Name": p.opts.ClusterName, "Cluster": p.renderCluster(r.Context())}
 	if err := p.templates.ExecuteTemplate(&page, "page", data); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
@@ -132,6 +143,7 @@ func (p *Page) serveEvents(w http.ResponseWriter, r *http.Request) {
 type content struct {
 	Status  status.Status
 	Changes []changeBar
+	Backup  string // a sentence on the last backup, or ""
 	Error   string // why there is no current report
 	Age     string // age of Status and Changes if there is an Error; "" if they are current or missing
 }
@@ -145,7 +157,7 @@ func (p *Page) renderCluster(ctx context.Context) template.HTML {
 	}
 
 	// Other requests use the result too, so the cancellation of this request must not cancel the read.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.storeTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.opts.StoreTimeout)
 	defer cancel()
 	data, err := p.load(ctx)
 	switch {
@@ -177,11 +189,27 @@ func (p *Page) load(ctx context.Context) (content, error) {
 	}
 
 	opts := p.writes.Observe(state)
-	opts.ClusterName = p.clusterName
+	opts.ClusterName = p.opts.ClusterName
 	opts.Now = time.Now()
 	snapshot, err := Load(ctx, p.store, state, opts)
 	if err != nil {
 		return content{}, err
 	}
-	return content{Status: snapshot.Status, Changes: chart(state.History().MasterChanges())}, nil
+	return content{Status: snapshot.Status, Changes: chart(state.History().MasterChanges()), Backup: p.lastBackup()}, nil
+}
+
+func (p *Page) lastBackup() string {
+	if p.opts.LastBackupFile == "" {
+		return ""
+	}
+	file, err := os.Stat(p.opts.LastBackupFile)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return "None is known."
+	case err != nil:
+		return "Unknown: " + err.Error()
+	}
+	ended := file.ModTime()
+	return fmt.Sprintf("It ended %s ago, at %s.",
+		status.FormatDuration(max(time.Since(ended), 0)), ended.UTC().Format("2006-01-02 15:04:05 MST"))
 }

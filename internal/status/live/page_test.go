@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -22,13 +23,18 @@ import (
 // serve serves the page of a cluster whose store has these keys and values.
 func serve(t *testing.T, values map[string][]byte) (string, *store.Client) {
 	t.Helper()
+	return serveWithBackups(t, values, "")
+}
+
+func serveWithBackups(t *testing.T, values map[string][]byte, lastBackupFile string) (string, *store.Client) {
+	t.Helper()
 	st := store.NewClient(memory.New().Client("page", nil), "stolon/cluster", "bench")
 	for key, value := range values {
 		if _, err := st.Raw().Commit(t.Context(), nil, []kv.Op{{Key: key, Value: value}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	p, err := New(st, "bench", time.Second)
+	p, err := New(st, PageOptions{ClusterName: "bench", StoreTimeout: time.Second, LastBackupFile: lastBackupFile})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,6 +120,30 @@ func TestPageShowsTheCluster(t *testing.T) {
 	for _, name := range []string{"page.css", "page.js"} {
 		if text, _ := get(t, url+"/status/"+name); text == "" {
 			t.Errorf("%s is empty", name)
+		}
+	}
+}
+
+func TestPageShowsTheAgeOfTheLastBackup(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "last")
+	ended := time.Now().Add(-5 * time.Hour)
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chtimes(file, ended, ended); err != nil {
+		t.Fatal(err)
+	}
+
+	for path, want := range map[string]string{
+		file:              "It ended 5h ago, at " + ended.UTC().Format(time.DateTime) + " UTC.",
+		file + ".missing": "None is known.",
+		"":                "",
+	} {
+		url, _ := serveWithBackups(t, recorded(t), path)
+		text, _ := get(t, url)
+		_, section, _ := strings.Cut(text, "<h2>Last backup</h2><p>")
+		if got, _, _ := strings.Cut(section, "</p>"); got != want {
+			t.Errorf("with the file %q the page says %q, want %q", path, got, want)
 		}
 	}
 }
@@ -227,7 +257,7 @@ func (s *failingStore) State(ctx context.Context) (*store.State, error) {
 func TestPageShowsTheLastKnownStateWhileTheStoreIsUnreachable(t *testing.T) {
 	_, client := serve(t, recorded(t))
 	st := &failingStore{Client: client}
-	p, err := New(st, "bench", time.Second)
+	p, err := New(st, PageOptions{ClusterName: "bench", StoreTimeout: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
