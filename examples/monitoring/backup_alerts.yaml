@@ -11,4 +11,4 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'Cluster {{ $labels.cluster }} has no backup of the last 36 hours. See "journalctl -u stolon-backup" on the master''s machine.'
+          summary: 'Cluster {{ $labels.cluster }} has no backup of the last 36 hours. See "journalctl -u stolon-backup" on the database machines.'

@@ -66,6 +66,9 @@ contents:
   - src: examples/backup/stolon-backup.timer
     dst: /usr/lib/systemd/system/stolon-backup.timer
     file_info: {mode: 0644}
+  - src: examples/backup/stolon-backup-server.service
+    dst: /usr/lib/systemd/system/stolon-backup-server.service
+    file_info: {mode: 0644}
   - src: examples/backup/stolon-backup-heartbeat.service
     dst: /usr/lib/systemd/system/stolon-backup-heartbeat.service
     file_info: {mode: 0644}

@@ -8,7 +8,7 @@ use_debian() {
 	12) release=bookworm postgres_version=15 ;;
 	13) release=trixie postgres_version=17 ;;
 	esac
-	image=stolon-test-host:$release-3 # a change of make_image needs a new tag
+	image=stolon-test-host:$release-4 # a change of make_image needs a new tag
 	mirror=$(realpath -m "$root/.test/mirror-${image#*:}")
 	if [ -z "$(docker images -q "$image")" ] || [ ! -d "$mirror" ]; then make_image; fi
 }
@@ -52,7 +52,7 @@ make_mirror() {
 	rm -rf "$mirror" "$archives"/*.deb
 	apt_in "$1" install --download-only --no-install-recommends ansible-core prometheus &&
 		apt_in "$1" install --download-only "$server" "$server-cron" postgresql-client cron jq openssl pgbackrest pgbouncer python3-apt &&
-		apt_in "$1" install --download-only --no-install-recommends prometheus-node-exporter &&
+		apt_in "$1" install --download-only --no-install-recommends prometheus-node-exporter keepalived &&
 		publish "$archives" "$mirror/main" || return
 
 	if [ -n "$(security_mirror)" ]; then

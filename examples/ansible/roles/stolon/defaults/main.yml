@@ -6,6 +6,7 @@ stolon_extra_packages: []
 stolon_database: app
 stolon_spec: {}
 stolon_dns_names: []
+stolon_virtual_address: ""
 stolon_replica_port: ""
 stolon_direct_networks: []
 stolon_extra_hba: []

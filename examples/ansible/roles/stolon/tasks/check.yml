@@ -54,10 +54,22 @@
             advice: Set stolon_postgresql_version to a major version, such as 17. Only Debian 12 and 13 are tested, and have a default.
           - ok: "{{ not stolon_has_backups or stolon_excluded | rejectattr('backup_checksum', 'eq', stolon_backup_checksum) | list == [] }}"
             advice: All database machines must archive to the same repository, so don't use --limit when you set up or change the backups.
+          - ok: "{{ stolon_excluded | rejectattr('keepalived_group', 'eq', stolon_keepalived_group if stolon_virtual_address else '') | list == []
+                    or ansible_play_hosts_all | intersect(stolon_database_hosts) == [] }}"
+            advice: >-
+              All database machines must agree on who may hold the virtual address, so don't use --limit when you change
+              stolon_virtual_address or the machines.
           - ok: "{{ stolon_has_backups or not stolon_makes_backups or stolon_spec.pgParameters.archive_mode | default('') in ['off', false] }}"
             advice: >-
               The cluster makes backups, but the inventory has no stolon_backup. Restore that variable or, to end the backups, set
               archive_mode to 'off' in the pgParameters of stolon_spec.
+
+- name: Find the network of the virtual address
+  ansible.builtin.command: ip -o route show match {{ stolon_virtual_address }} scope link
+  register: stolon_client_network
+  when: stolon_has_keepalived
+  changed_when: false
+  check_mode: false
 
 - name: Check the machine
   ansible.builtin.fail:
@@ -79,6 +91,8 @@
         advice: >-
           This machine can't listen on {{ stolon_addresses[inventory_hostname] }}. Set its stolon_address to one of its own
           IPv4 addresses: {{ stolon_machine.addresses }}
+      - ok: "{{ not stolon_has_keepalived or stolon_client_network.stdout != '' }}"
+        advice: This machine is in no network that has {{ stolon_virtual_address }}, so it can't hold that stolon_virtual_address.
       - ok: "{{ not (stolon_is_database and stolon_is_new and stolon_machine.other_postgresql) }}"
         advice: There is data in /var/lib/postgresql. Take it over (doc/getting-started/initialization.md), or stop that server and move it away.
       - ok: "{{ not (stolon_has_pgbouncer and 'pgbouncer' in stolon_machine.services) }}"

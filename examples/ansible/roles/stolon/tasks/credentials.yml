@@ -1,6 +1,6 @@
 ---
 # Provides the files of the authority stolon_authority. They are taken from stolon_supplied_dir, if that is set.
-# A server's certificate names the machines in stolon_servers, and has the further names in stolon_aliases.
+# A server's certificate names the machines in stolon_servers, and also has stolon_aliases and stolon_further_addresses.
 - name: Make the credentials on the controller
   when: not stolon_supplied_dir
   delegate_to: localhost
@@ -21,7 +21,7 @@
         cmd: >-
           sh {{ role_path | quote }}/files/sign {{ stolon_authority }} {{ stolon_renew_days }} {{ inventory_hostname }}
           DNS:{{ (stolon_servers + stolon_aliases + ['localhost']) | sort | join(',DNS:') }},IP:{{
-            (stolon_servers | map('extract', stolon_addresses) | sort + ['127.0.0.1']) | join(',IP:') }}
+            (stolon_servers | map('extract', stolon_addresses) | sort + stolon_further_addresses + ['127.0.0.1']) | join(',IP:') }}
           {{ stolon_identities[stolon_authority] | join(' ') }}
           {{ 'etcd' if stolon_is_etcd and stolon_authority == 'store-ca' else '' }}
         chdir: "{{ stolon_secrets }}"

@@ -11,16 +11,26 @@
   ansible.builtin.include_tasks: pgbouncer.yml
   when: stolon_pgbouncer | bool
 
-- name: Stop a PgBouncer that is no longer wanted
+- name: Provide the virtual address
+  ansible.builtin.include_tasks: keepalived.yml
+  when: stolon_virtual_address != ''
+
+- name: Record the services
+  ansible.builtin.import_tasks: record_services.yml
+  vars:
+    stolon_started_units: "{{ stolon_wanted_units }}"
+  when: stolon_optional_units | length > 0
+
+- name: Stop a PgBouncer or a keepalived that is no longer wanted
   ansible.builtin.systemd:
-    name: stolon-pgbouncer
+    name: "{{ item }}"
     state: stopped
     enabled: false
-  when: not stolon_has_pgbouncer and 'stolon-pgbouncer' in stolon_machine.services
+  loop: "{{ ['stolon-pgbouncer', 'stolon-keepalived'] | intersect(stolon_machine.services) | difference(stolon_optional_units) }}"
 
 - name: Schedule the backups
   ansible.builtin.include_tasks: backup_schedule.yml
-  when: stolon_has_backups or stolon_backup_timers | intersect(stolon_machine.services) | length > 0
+  when: stolon_has_backups or stolon_backup_units | intersect(stolon_machine.services) | length > 0
 
 - name: Write the targets for Prometheus
   ansible.builtin.template:
@@ -80,4 +90,4 @@
             if 'password' in stolon_login.stderr | default('password') else 'A login has failed for another reason than the password in' }}
             {{ stolon_password_file }}{{ '. For PgBouncer, add &port=6432.' if stolon_pgbouncer | bool else '' }}
       vars:
-        stolon_proxy_list: "{{ stolon_database_hosts | map('extract', stolon_addresses) | join(',') }}"
+        stolon_proxy_list: "{{ stolon_virtual_address or stolon_database_hosts | map('extract', stolon_addresses) | join(',') }}"

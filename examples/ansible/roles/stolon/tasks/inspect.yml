@@ -43,6 +43,9 @@
             advice: Give stolon_store_endpoints as one string, with commas and no spaces between the URLs.
           - ok: "{{ stolon_dns_names is sequence and stolon_dns_names is not string }}"
             advice: Give stolon_dns_names as a list, such as [db.example.com].
+          - ok: "{{ stolon_virtual_address is string and stolon_virtual_address not in stolon_addresses.values()
+                    and stolon_virtual_address is match('$|((25[0-5]|(2[0-4]|1[0-9]|[1-9]?)[0-9])([.](?!$)|$)){4}$') }}"
+            advice: Set stolon_virtual_address to an unused IPv4 address without a prefix length, such as 10.77.0.100.
           - ok: "{{ stolon_extra_packages is sequence and stolon_extra_packages is not string }}"
             advice: Give stolon_extra_packages as a list, such as [postgresql-17-cron].
           - ok: "{{ stolon_requests | select('in', hostvars[inventory_hostname]) | map('extract', hostvars[inventory_hostname]) | list
@@ -79,6 +82,8 @@
               See doc/operations/pitr.md.
           - ok: "{{ stolon_backup == {} or stolon_spec.pgParameters | default({}, true) | select('in', ['archive_mode', 'archive_command']) | list == [] }}"
             advice: stolon_backup sets archive_mode and archive_command, so remove them from stolon_spec.
+          - ok: "{{ stolon_backup_standby_option in ['true', 'y', 'prefer', 'false', 'n'] }}"
+            advice: Set backup-standby in stolon_backup to true or false.
           - ok: "{{ stolon_backup_stanza is match('[A-Za-z0-9_.-]+$') }}"
             advice: Use only letters, digits, dots, hyphens and underscores in stolon_backup_stanza.
           - ok: >-

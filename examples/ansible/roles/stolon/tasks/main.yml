@@ -62,6 +62,7 @@
     stolon_supplied_dir: "{{ stolon_store_tls_dir and stolon_store_tls_dir | expanduser | realpath }}"
     stolon_servers: "{{ [inventory_hostname] }}"
     stolon_aliases: "{{ stolon_dns_names }}"
+    stolon_further_addresses: []
   when: stolon_store_has_tls
 
 - name: Install etcd
@@ -89,7 +90,8 @@
     stolon_supplied_dir: ""
     # Any proxy may lead to any instance. An application's machine has a certificate only for its PgBouncer.
     stolon_servers: "{{ stolon_database_hosts if stolon_is_database else [inventory_hostname] }}"
-    stolon_aliases: "{{ stolon_dns_names if stolon_is_database else [] }}"
+    stolon_aliases: "{{ stolon_dns_names + stolon_backup_aliases if stolon_is_database else [] }}"
+    stolon_further_addresses: "{{ [stolon_virtual_address] if stolon_has_keepalived else [] }}"
 
 - name: Configure the backups
   ansible.builtin.include_tasks: backup_repository.yml

@@ -36,6 +36,10 @@
   vars:
     stolon_must_restart: "{{ stolon_outdated_postgresql.stdout | default('') | trim == 'yes' }}"
   block:
+    - name: Move the virtual address to another machine
+      ansible.builtin.include_tasks: move_address.yml
+      when: stolon_has_keepalived
+
     - name: Move the master to another machine
       ansible.builtin.import_tasks: move_master.yml
 

@@ -56,11 +56,6 @@
     enabled: true
   when: stolon_has_pgbouncer and 'stolon-pgbouncer' not in stolon_machine.services
 
-- name: Record the services
-  ansible.builtin.import_tasks: record_services.yml
-  vars:
-    stolon_started_units: "{{ stolon_wanted_units }}"
-
 - name: Wait until PgBouncer has looked up the roles
   ansible.builtin.wait_for:
     path: /run/stolon-pgbouncer/ready

@@ -38,6 +38,7 @@ stolon_debian_packages: >-
      + (['pgbackrest', 'ca-certificates'] if stolon_is_database and stolon_has_backups else [])
      + (['pgbouncer'] if stolon_has_pgbouncer else [])
      + (['postgresql-client'] if stolon_has_pgbouncer and not stolon_is_database else [])
+     + (['keepalived'] if stolon_has_keepalived else [])
      + (['prometheus-node-exporter'] if stolon_has_node_exporter else []) }}
 stolon_missing_packages: "{{ stolon_debian_packages | difference(stolon_machine.packages.split()) }}"
 
@@ -61,8 +62,9 @@ stolon_releases: "{{ dict(stolon_answering_hosts | zip(stolon_answering_hosts | 
 # During a major upgrade, the data is newer than the keeper's programs, which a rollback still needs.
 stolon_keeper_version: "{{ stolon_postgresql_version or (stolon_machine.used and stolon_machine.keeper_version) or stolon_version }}"
 # The services that this machine has after the last play, and after the first.
-stolon_wanted_units: "{{ (['etcd'] if stolon_is_etcd else []) + stolon_services + (['stolon-pgbouncer'] if stolon_has_pgbouncer else []) }}"
-stolon_units: "{{ stolon_wanted_units | reject('in', [] if 'stolon-pgbouncer' in stolon_machine.services else ['stolon-pgbouncer']) | list }}"
+stolon_wanted_units: "{{ (['etcd'] if stolon_is_etcd else []) + stolon_services + stolon_optional_units }}"
+stolon_units: "{{ stolon_wanted_units | reject('in', stolon_optional_units | difference(stolon_machine.services)) | list }}"
+stolon_optional_units: "{{ (['stolon-pgbouncer'] if stolon_has_pgbouncer else []) + (['stolon-keepalived'] if stolon_has_keepalived else []) }}"
 stolon_stopped_units: "{{ stolon_machine.stopped | select('in', stolon_wanted_units) | list }}"
 
 # A task that has a list stolon_checks fails with the advice of those that are not ok.
@@ -147,11 +149,24 @@ stolon_pgbouncer_defaults:
   client_tls_cert_file: /etc/stolon/tls/pgbouncer.crt
   client_tls_key_file: /etc/stolon/tls/pgbouncer.key
 
+stolon_has_keepalived: "{{ stolon_is_database and stolon_virtual_address != '' }}"
+stolon_holds_address: "{{ stolon_has_keepalived and stolon_virtual_address in stolon_present_addresses.stdout.split() }}"
+# The first line of keepalived.conf. A machine that another one doesn't know would take the address too.
+stolon_keepalived_group: "# {{ stolon_virtual_address }} on {{ stolon_database_hosts | map('extract', stolon_addresses) | join(' ') }}"
+
 stolon_has_backups: "{{ stolon_backup | length > 0 }}"
 # A run for applications' machines alone leaves the backups as they are.
 stolon_manages_backups: "{{ stolon_has_backups and ansible_play_hosts_all | intersect(stolon_database_hosts) | length > 0 }}"
 stolon_backup_is_directory: "{{ stolon_backup['repo1-type'] | default('posix') in ['posix', 'cifs'] }}"
-stolon_backup_timers: [stolon-backup.timer, stolon-backup-heartbeat.timer]
+# stolon-backup passes this option to pgBackRest only when it runs on a standby.
+stolon_backup_standby_option: "{{ stolon_backup['backup-standby'] | default(false) | lower }}"
+stolon_backs_up_standby: "{{ stolon_backup_standby_option in ['true', 'y', 'prefer'] }}"
+# The pgBackRest of Debian 12 looks for a server's address among the DNS names of its certificate.
+stolon_backup_aliases: "{{ [stolon_addresses[inventory_hostname]] if stolon_backs_up_standby else [] }}"
+stolon_backup_units: [stolon-backup.timer, stolon-backup-heartbeat.timer, stolon-backup-server]
+stolon_wanted_backup_units: >-
+  {{ stolon_backup_units | reject('in', [] if stolon_backs_up_standby else ['stolon-backup-server']) | list
+     if stolon_is_database and stolon_has_backups else [] }}
 stolon_backup_defaults:
   repo1-retention-full: 2
   start-fast: true
