@@ -226,7 +226,7 @@ check_outage() {
 
 # restore_scratch follows the manual up to the removal, for the time $1, and requires the orders $2.
 restore_scratch() {
-	EDIT="s/'2026-01-31 12:00:00+00'/${1:+\"$1\"}/; s/^sudo stolon-restore --remove/:/" page operations/pitr.md "Restoring into a new cluster"
+	EDIT="s/'2026-01-31 12:00:00+00'/${1:+\"$1\"}/; s/^sudo stolon-restore --remove/:/" page operations/pitr.md "Restoring into a scratch cluster"
 	[ "$(scratch_orders)" = "$2" ] || die "the scratch cluster of '$1' has the orders $(scratch_orders), want $2"
 	! on db3 <<<"stolon-psql -h /var/lib/stolon-scratch -c \"copy (select) to program 'ls /var/lib/stolon/postgres || ls /proc/$(postmaster db3)/cwd/'\" </dev/null" 2>/dev/null ||
 		die "the scratch cluster can access production's data"
