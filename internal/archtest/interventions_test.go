@@ -29,7 +29,7 @@ func documentedInterventions(t *testing.T, page string) []string {
 // Each documented intervention has kinds of work in tests/workloads that must not cause it, or a reason why not.
 func TestInterventionsNameExistingWorkloads(t *testing.T) {
 	const (
-		page = "doc/operations/failover.md"
+		page = "doc/reference/automatic_actions.md"
 		list = "tests/workloads/testdata/interventions.txt"
 	)
 	declaration := regexp.MustCompile(`return work\{\s+name: +"([a-z-]+)"`)
