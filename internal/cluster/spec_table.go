@@ -72,9 +72,9 @@ var specTable = []specRow{
 		path:         "failInterval",
 		defaultValue: Duration{defaultFailInterval},
 		bounds:       durationRange{min: minInterval, max: year},
-		description: "How long a keeper may be silent before it counts as failed, and a master is replaced " +
-			"unless it serves clients. The minimum is twice sleepInterval plus the sentinels' --store-timeout; " +
-			"it also applies if the value is lower. A slow store extends it.",
+		description: "How long a keeper may be silent before it counts as failed. Its master is then replaced, " +
+			"unless that still serves clients. A value below twice sleepInterval plus the sentinels' --store-timeout " +
+			"counts as that sum. While the store is slow, the sentinel waits longer.",
 	},
 	{
 		path:         "deadKeeperRemovalInterval",
@@ -92,8 +92,8 @@ var specTable = []specRow{
 		path:         "proxyTimeout",
 		defaultValue: Duration{15 * time.Second},
 		bounds:       durationRange{min: minInterval, max: day},
-		description: "A proxy that has not renewed its lease for this long disconnects all its clients. A failover " +
-			"may wait this long for a silent proxy.",
+		description: "A proxy that has not renewed its lease for this long disconnects all its clients. If a " +
+			"proxy doesn't answer in a failover, the sentinel may wait this long before it promotes a standby.",
 	},
 	{
 		path:         "maxStandbys",
@@ -107,7 +107,7 @@ var specTable = []specRow{
 		path:         "maxStandbysPerSender",
 		defaultValue: uint16(3),
 		bounds:       integerRange{min: 1, max: maxSenders},
-		description:  "How many standbys the master may have. Further keepers have no data.",
+		description:  "How many standbys the master may have. Further keepers get no standby, and so have no data.",
 	},
 	{
 		path:         "maxStandbyLag",
@@ -120,7 +120,8 @@ var specTable = []specRow{
 		defaultValue: false,
 		page:         "operations/syncrepl.md",
 		description: "Whether commits wait for a standby, so that no failover loses an acknowledged commit. If a new " +
-			"cluster's spec omits it, true is stored, and a minSynchronousStandbys of 0 unless one is given.",
+			"cluster's spec omits it, true is stored, and the sentinel chooses minSynchronousStandbys unless that is given. " +
+			"If you write true yourself, that minimum defaults to 1, so writes wait while there is no standby.",
 	},
 	{
 		path:         "minSynchronousStandbys",
@@ -343,7 +344,7 @@ var specTable = []specRow{
 		defaultValue: true,
 		extension:    true,
 		page:         "operations/failover.md",
-		description:  "Whether a master that has crashed, or that standbys have lost, is replaced before failInterval.",
+		description:  "Whether a master that has crashed, or that standbys can't reach, is replaced before failInterval.",
 	},
 	{
 		path:         "leaseGrants",

@@ -121,7 +121,7 @@ func failKeeperRisk(s live.Snapshot, lossless bool) string {
 	risk := "Replication is asynchronous, so ACKNOWLEDGED COMMITS MAY BE LOST: the other keeper takes over even if " +
 		"it doesn't receive the master's last WAL."
 	if lacking := s.Status.Failover.LossBytes; lacking > 0 {
-		risk += " By the last reports it lacks " + status.FormatBytes(lacking) + "."
+		risk += " According to the last reports, that keeper lacks " + status.FormatBytes(lacking) + "."
 	}
 	return risk + ` If the master works, use "stolonctl switchover" instead, which loses no commit.`
 }
@@ -133,7 +133,7 @@ func failKeeperEffect(k status.Keeper, failover status.Failover) string {
 		return fmt.Sprintf("Keeper %s has no PostgreSQL, so nothing will change.", k.UID)
 	case k.Role != status.Master && k.Sync == status.SyncStandby:
 		return fmt.Sprintf("Keeper %s has a synchronous standby. Another standby takes its place, if there is one. "+
-			"The master stays.", k.UID)
+			"The master doesn't change.", k.UID)
 	case k.Role != status.Master:
 		return fmt.Sprintf("Keeper %s has a standby for which no commit waits, so the master's clients notice nothing.",
 			k.UID)

@@ -44,7 +44,8 @@ func TestPauseAndResume(t *testing.T) {
 			t.Errorf("pause printed %q", out)
 		}
 		for format, want := range map[string]string{
-			"text": "The cluster was paused 0s ago by ann@db1 and stays so for another 2h", "json": `The cluster was paused`,
+			"text":    "The cluster was paused 0s ago by ann@db1 and remains paused for another 2h",
+			"json":    `The cluster was paused`,
 			"table":   "The cluster is paused.",
 			"json-v2": `"by": "ann@db1"`, "yaml": `by: "ann@db1"`,
 		} {

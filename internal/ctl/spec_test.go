@@ -10,10 +10,11 @@ func TestSpecExplain(t *testing.T) {
 	f := newFixture(t)
 	f.openErr = errors.New("this needs no store")
 	want := `failInterval: duration such as "1m30s", between 100ms and 8760h; default "20s"
-  How long a keeper may be silent before it counts as failed, and a master is
-  replaced unless it serves clients. The minimum is twice sleepInterval plus the
-  sentinels' --store-timeout; it also applies if the value is lower. A slow
-  store extends it. A change takes effect at once, without a restart.
+  How long a keeper may be silent before it counts as failed. Its master is then
+  replaced, unless that still serves clients. A value below twice sleepInterval
+  plus the sentinels' --store-timeout counts as that sum. While the store is
+  slow, the sentinel waits longer. A change takes effect at once, without a
+  restart.
 `
 	if out := f.mustRun("", "spec", "--explain", "failinterval"); out != want {
 		t.Errorf("got\n%s\nwant\n%s", out, want)

@@ -51,7 +51,7 @@ func TestSwitchoverIsRejectedUnderLeaderOf017(t *testing.T) {
 	if err != nil || leader == "" {
 		t.Fatalf("leader %q, %v", leader, err)
 	}
-	f.mustFail("sentinel "+leader+" leads: it is of stolon 0.17", "", "switchover", "--yes")
+	f.mustFail("sentinel "+leader+" leads: it runs stolon 0.17", "", "switchover", "--yes")
 }
 
 // The read after the switchover only provides the name of the new master.

@@ -167,7 +167,7 @@ func (o *updateOptions) apply(e *env, cd *cluster.ClusterData, input []byte) (no
 		cd.Cluster.Status.AutomaticMinimum = false
 	}
 	if leavesMinimumOfZero(input, next) {
-		notices = append(notices, "minSynchronousStandbys stays 0, so writes continue while there is no standby. "+
+		notices = append(notices, "minSynchronousStandbys is still 0, so writes continue while there is no standby. "+
 			`To make them wait: stolonctl update --patch '{"minSynchronousStandbys":1}'`)
 	}
 

@@ -210,7 +210,7 @@ func TestUpdateKeepsTheDefaultOfInit(t *testing.T) {
 	}{
 		{[]string{"init", "--yes", file}, "gets synchronousReplication true and minSynchronousStandbys 0"},
 		{[]string{"update", file}, "omits it: synchronousReplication, minSynchronousStandbys."},
-		{[]string{"update", "--patch", `{"synchronousReplication":true}`}, "minSynchronousStandbys stays 0"},
+		{[]string{"update", "--patch", `{"synchronousReplication":true}`}, "minSynchronousStandbys is still 0"},
 	} {
 		r := f.run("", step.args...)
 		got := f.data().Cluster.Spec.Settings()

@@ -193,7 +193,7 @@ var doctorProblems = []Definition{
 		Name: "OldDataKept", Code: "old-data-kept", Class: ClassProblem, Severity: Note,
 		Text: "a keeper keeps a data directory that it has set aside",
 		Message: "Keeper {keeper} has set old data aside in {path} ({details}). It may hold commits that the cluster " +
-			"lacks, and then it stays until you remove it.",
+			"lacks, in which case the keeper never deletes it.",
 		Params: []string{"keeper", "path", "details"},
 		Remedy: []Action{{Do: "if rows are missing, look for them there (doc/operations/troubleshooting.md#old-data)"}},
 	},

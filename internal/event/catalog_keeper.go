@@ -59,6 +59,8 @@ var keeperEvents = []Definition{
 		Remedy: []Action{
 			{Do: "if the role's password was changed, write the new one into the keepers' password files " +
 				"(--pg-su-passwordfile), and set it in PostgreSQL (ALTER ROLE)"},
+			{Do: "if the password files were changed while the master's keeper was down, PostgreSQL still has the old " +
+				"password; log in at the master with the old one, and set the new one (ALTER ROLE)"},
 			{Do: "otherwise, allow the role to log in again"},
 		},
 	},
@@ -68,6 +70,8 @@ var keeperEvents = []Definition{
 		Remedy: []Action{
 			{Do: "if the role's password was changed, write the new one into the keepers' password files " +
 				"(--pg-repl-passwordfile), and set it in PostgreSQL (ALTER ROLE)"},
+			{Do: "if the password files were changed while the master's keeper was down, PostgreSQL still has the old " +
+				"password; set the new one at the master (ALTER ROLE)"},
 			{Do: "otherwise, allow the role to log in again"},
 		},
 	},

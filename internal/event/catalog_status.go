@@ -58,7 +58,7 @@ var statusProblems = []Definition{
 	{
 		Name: "StandbyCannotServe", Code: "standby-cannot-serve", Class: ClassProblem, Severity: Warning,
 		Text:    "a login, a database, a locale or an extension works on the master, and not on a standby",
-		Message: "Keeper {keeper} {defects}. A failover takes it last, and a switchover needs --force.",
+		Message: "Keeper {keeper} {defects}. A failover prefers other standbys, and a switchover to it needs --force.",
 		Params:  []string{"keeper", "defects"},
 		Remedy:  []Action{{Do: "install the same packages and locales there as on the master"}},
 	},
@@ -137,9 +137,10 @@ var statusProblems = []Definition{
 	},
 	{
 		Name: "MasterOverloaded", Code: "master-overloaded", Class: ClassProblem, Severity: Warning,
-		Text:    "the master's PostgreSQL gets so little processor time that its keeper's queries take seconds",
-		Message: "The master {keeper} is short of processor time. It stays, because its successor would get the same load.",
-		Params:  []string{"keeper"},
+		Text: "the master's PostgreSQL gets so little processor time that its keeper's queries take seconds",
+		Message: "The master {keeper} is short of processor time. It is not replaced, because its successor would get " +
+			"the same load.",
+		Params: []string{"keeper"},
 	},
 	{
 		Name: "StandbySlow", Code: "standby-slow", Class: ClassProblem, Severity: Warning,

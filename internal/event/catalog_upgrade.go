@@ -50,7 +50,8 @@ var upgradeEvents = []Definition{
 			"While it is disabled, its publisher retains WAL. While it is enabled, it discards all changes.",
 		Params: []string{"subscription"},
 		Remedy: []Action{{
-			Do: "repair it as in doc/operations/major_upgrade.md#keeping-subscriptions; with only its slot_name, it skips rows",
+			Do: "repair it as in doc/operations/major_upgrade.md#keeping-subscriptions; " +
+				"if you only set its slot_name again, the subscription skips rows",
 		}},
 	},
 }

@@ -302,7 +302,7 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 	case info.PostgresState.LoginsBlocked:
 		return LoginsBlocked, ""
 	case db.Spec.Role == cluster.RoleMaster:
-		return Parked, "it was the master, and stays as it is until the new master's standbys are in sync"
+		return Parked, "it was the master, and its data is left unchanged until the new master's standbys are in sync"
 	case !info.PresumesStreaming(db) || b.isDisconnectedFromMaster(db):
 		return NotStreaming, info.Activity
 	case valueOrZero(k.ReceiveLag) >= maxStreamingLag:

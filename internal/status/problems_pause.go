@@ -13,7 +13,7 @@ func pauseProblems(b *builder) []event.Problem {
 
 	remaining := ""
 	if !b.Pause.Until.IsZero() {
-		remaining = " and stays so for another " + FormatDuration(max(0, b.Pause.Until.Sub(b.Now)))
+		remaining = " and remains paused for another " + FormatDuration(max(0, b.Pause.Until.Sub(b.Now)))
 	}
 	age := FormatDuration(max(0, b.Now.Sub(b.Pause.Since)))
 	problems := []event.Problem{event.ClusterPaused.Problem(age, b.Pause.By, remaining)}

@@ -83,7 +83,7 @@ func isMasterNew(b *builder) bool { return b.hasJustHappened(event.ProxiesRouted
 // recoveryAction returns the first action to take for an absent keeper.
 func (k Keeper) recoveryAction() event.Action {
 	if k.State == KeeperSilent {
-		return k.onHost("see whether it has ended, or only can't reach the store,")
+		return k.onHost("check whether that keeper is running and can reach the store; its log is")
 	}
 	return k.onHost("start it")
 }
@@ -204,7 +204,7 @@ func proxyProblems(b *builder) []event.Problem {
 	for _, p := range st.Proxies {
 		if p.State == ProxySilent {
 			problem := event.ProxyGone.Problem(p.UID)
-			problems = append(problems, problem.With(event.Action{Do: "see whether it is running"}))
+			problems = append(problems, problem.With(event.Action{Do: "check whether that proxy is running"}))
 		}
 	}
 	return problems

@@ -142,7 +142,9 @@ func (k Keeper) onHost(do string) event.Action {
 
 func (k Keeper) readLog() event.Action { return k.onHost("read its log") }
 
-func (k Keeper) listProcesses() event.Action { return k.onHost("see which programs it is running") }
+func (k Keeper) listProcesses() event.Action {
+	return k.onHost("see which programs the keeper is running")
+}
 
 // findWait returns the action for an instance that answers late. It names the causes that end by themselves.
 func (k Keeper) findWait() event.Action {

@@ -42,7 +42,7 @@ func describeFailure(c cluster.MasterChange) string {
 	case c.Failure.Stopped:
 		return c.From + " was stopped"
 	case !c.Failure.Lost.IsZero():
-		return "other processes lost " + c.From
+		return "other processes lost contact with " + c.From
 	}
 	return c.From + " was last known to be healthy"
 }
@@ -115,8 +115,8 @@ func describeLoss(c cluster.MasterChange) string {
 			"lost, and so may the rows of subscriptions and commits with synchronous_commit off or local.", c.From)
 	case c.Election.Synchronous:
 		return "No acknowledged commit. Each commit had waited for a synchronous standby, " +
-			"and only a standby with all of them could be elected. Commits with synchronous_commit off or local are " +
-			"exempt, unless off is that of a subscription."
+			"and only a standby with all of them could be elected. But a commit with synchronous_commit off or local " +
+			"has not waited, and may be lost. For a subscription, that applies only to local."
 	}
 	return fmt.Sprintf("Commits that %s had not received, because replication was asynchronous. When it was elected, "+
 		"it lacked %s of the WAL up to the last known position of %s, and it may lack any later WAL. "+

@@ -35,7 +35,7 @@ func TestExplainVariantsOfAFailover(t *testing.T) {
 		},
 		"other processes noticed it": {
 			edit: func(c *change) { c.Failure.Lost = at(-600) },
-			want: []string{"- 600ms from when other processes lost k1", "had no master for 840ms\n"},
+			want: []string{"- 600ms from when other processes lost contact with k1", "had no master for 840ms\n"},
 		},
 		"the keeper was stopped": {
 			edit: func(c *change) { c.Failure.Stopped, c.Election.Complete = true, true },

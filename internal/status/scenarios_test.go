@@ -482,7 +482,7 @@ var scenarios = []struct {
 			refusal := event.NewProblem(event.KeeperRefuses, "the data directory of db db2 is missing or incomplete",
 				event.Action{Do: "mount its disk"},
 				event.Action{
-					Do:      "replace its data with a new base backup, once another db is master",
+					Do:      "replace its data with a new base backup, once another keeper has the master",
 					Command: "stolonctl reinit keeper2", LastResort: true,
 				})
 			k.Refusal = &refusal

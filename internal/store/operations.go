@@ -26,7 +26,7 @@ var (
 	// ErrInProgress reports that another operation of the same kind exists.
 	ErrInProgress = errors.New("in progress; try again when it has finished")
 	// ErrOldLeader reports that the leading sentinel runs 0.17, which ignores all operations.
-	ErrOldLeader = errors.New("it is of stolon 0.17, which doesn't support this; " +
+	ErrOldLeader = errors.New("it runs stolon 0.17, which doesn't support this; " +
 		"stop it, so that a sentinel of this version leads (within 20 s)")
 	// ErrNoSentinel reports that no sentinel is running.
 	ErrNoSentinel = errors.New("no sentinel runs; start one")

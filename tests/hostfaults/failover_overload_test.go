@@ -65,7 +65,7 @@ func TestMasterStaysWhileItIsShortOfProcessorTime(t *testing.T) {
 			end := prepareOverload(s).start()
 
 			harness.WantSameMaster(t, s.Cluster, 3*beyondFailInterval)
-			s.AwaitProblem(waitTimeout, "status", "It stays, because its successor would get the same load")
+			s.AwaitProblem(waitTimeout, "status", "It is not replaced, because its successor would get the same load")
 
 			end()
 			s.AwaitHealthy(waitTimeout, 3)

@@ -43,7 +43,7 @@ func TestFastFailoverOfKilledMaster(t *testing.T) {
 		wantFailoverLogged(t, c, master, now)
 		loss := map[bool]string{false: "because replication was asynchronous", true: "No acknowledged commit."}[v.sync()]
 		c.WantExplained(t, w, at, master, now, "the master is dead", "no process refuted its 3 suspicions",
-			"from when other processes lost "+master.UID, loss)
+			"from when other processes lost contact with "+master.UID, loss)
 		if v.sync() {
 			w.WantAll(t, c.Proxies[0].SQL())
 		}

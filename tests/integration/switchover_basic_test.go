@@ -118,7 +118,7 @@ func TestImpossibleSwitchoverIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	resign := c.LeadAs017("old")
-	refuse("sentinel old leads: it is of stolon 0.17")
+	refuse("sentinel old leads: it runs stolon 0.17")
 	resign()
 	c.Sentinels[0].Start()
 	c.Leader()

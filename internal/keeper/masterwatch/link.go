@@ -218,6 +218,6 @@ func (l *link) describeLoss() string {
 	if l.evidence.Closed() {
 		observed = "refuses connections, or another server has that address"
 	}
-	return fmt.Sprintf("it can't reach the master: PostgreSQL of keeper %s at %s %s",
+	return fmt.Sprintf("no connection to the master, because PostgreSQL of keeper %s at %s %s",
 		l.keeper, net.JoinHostPort(l.host, l.port), observed)
 }

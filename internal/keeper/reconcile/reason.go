@@ -53,7 +53,8 @@ func adoptData(keeper string) event.Action {
 }
 
 func reinit(keeper string) event.Action {
-	return lastResort("replace its data with a new base backup, once another db is master", "stolonctl reinit "+keeper)
+	return lastResort("replace its data with a new base backup, once another keeper has the master",
+		"stolonctl reinit "+keeper)
 }
 
 func moveDataAway(dataDir string) event.Action {
@@ -109,7 +110,7 @@ func dataAhead(timeline uint64, position wal.LSN, followed, dataDir string) Reas
 }
 
 func dataSwapped(found, assigned, keeper string) Reason {
-	const replace = "give this keeper a new base backup, once another db is master"
+	const replace = "give this keeper a new base backup, once another keeper has the master"
 	return Because("the data directory belongs to db %q, not to the assigned db %s: "+
 		"it was lost or swapped, or the store was restored", found, assigned).
 		with(event.Action{Do: "mount the right disk"},
@@ -180,6 +181,6 @@ func requestNeedsSyncStandbys(standbys string) Reason {
 }
 
 func timelineAmbiguous(followed string, timeline uint64) Reason {
-	return Because("not following %s: two dbs may have created timeline %d, a new base backup is needed",
-		followed, timeline)
+	return Because("not following %s: two instances may each have been promoted to timeline %d, and so have "+
+		"different WAL under that number; a new base backup is needed", followed, timeline)
 }

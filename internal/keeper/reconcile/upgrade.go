@@ -98,7 +98,7 @@ func continuesBegunUpgrade(in Input) bool {
 // switchVersion returns the next step toward exchanging data for which hasOtherVersion is true, or nil if the data must
 // stay for now.
 func switchVersion(in Input, u *cluster.Upgrade) Step {
-	step := SwitchVersion{Reason: Because("an upgrade has replaced the cluster's dbs"), Upgrade: u}
+	step := SwitchVersion{Reason: Because("an upgrade has replaced the cluster's instances"), Upgrade: u}
 	if db := in.DB(); db != nil && db == in.Data.Master() {
 		step.Master = db
 	}

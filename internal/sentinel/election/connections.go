@@ -148,8 +148,8 @@ func (c Connections) Outage() string {
 	}
 	if possible := c.standbys.able + c.standbys.unanswered; possible < c.required {
 		reasons = append(reasons, fmt.Sprintf(
-			"writes would wait, because minSynchronousStandbys is %d, and %d of the standbys can connect to it "+
-				"and may be synchronous%s",
+			"writes would wait, because minSynchronousStandbys is %d, but the number of standbys that could "+
+				"connect to the new master and confirm its commits is %d%s",
 			c.required, possible, quoteFailures(c.standbys.failures)))
 	}
 	return strings.Join(reasons, ", and ")

@@ -220,7 +220,7 @@ func (j *Judge) FailureEvidence() *event.Evidence {
 
 	if s := j.Detector.State.Suspicion; j.Detector.Suspected(master.DB) {
 		lostAt := s.ConfirmedAt.Add(-s.Lost)
-		add("keeper %s had lost it %s earlier (%s), and no process refuted its %d suspicions",
+		add("keeper %s had lost contact with it %s earlier (%s), and no process refuted its %d suspicions",
 			s.Keeper, age(lostAt), s.Cause, s.Count)
 
 		// After a power failure, a keeper only knows that the master has been down since its own start, so lostAt is too

@@ -107,7 +107,7 @@ func TestFailureEvidenceListsEveryObserver(t *testing.T) {
 	want := []string{
 		"its keeper reported 3.1s earlier that PostgreSQL did not answer",
 		"PostgreSQL could not be started: no space",
-		"keeper kb had lost it 1.1s earlier (exited), and no process refuted its 3 suspicions",
+		"keeper kb had lost contact with it 1.1s earlier (exited), and no process refuted its 3 suspicions",
 		"proxy p reported 1.1s earlier that the master accepted new clients",
 		"proxy q reported 100ms earlier that it could not reach the master",
 		"standby ka reported 100ms earlier that its connection to the master was open",

@@ -187,7 +187,7 @@ func (m *machine) advance() Action {
 
 	targetWasRemoved := m.target == nil && sw.Target != ""
 	if targetWasRemoved && sw.Phase != cluster.RollingBack {
-		return m.rollBack("the target's db was removed")
+		return m.rollBack("the target's standby was removed")
 	}
 
 	// A clean shutdown also causes suspicions, but is faster than responseTimeout. So a suspicion counts only after that

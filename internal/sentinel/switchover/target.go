@@ -228,7 +228,7 @@ func checkKeeper(c *election.Cluster, keeperUID string) cluster.SwitchoverRefusa
 	case c.Data.Keepers[keeperUID] == nil:
 		return permanent("keeper %q doesn't exist; stolonctl status lists the keepers", keeperUID)
 	case m == nil:
-		return permanent("keeper %s has no db", keeperUID)
+		return permanent("keeper %s has no standby", keeperUID)
 	case m == c.Master:
 		return permanent("keeper %s already has the master", keeperUID)
 	case onlyAwaitsConvergence(m) && !m.Streaming:
@@ -248,7 +248,7 @@ func checkKeeper(c *election.Cluster, keeperUID string) cluster.SwitchoverRefusa
 			"and only synchronous standbys have every commit", cluster.RefusalPermanent)
 	case needsSync: // the standby is being listed; see NextMaster
 		return refuse(cluster.RefusalPending,
-			"commits don't wait for the db of keeper %s yet, so it may lack some", m.KeeperUID)
+			"commits don't wait for the standby of keeper %s yet, so it may lack some", m.KeeperUID)
 	case !m.Eligible():
 		return disqualified(m.Disqualifiers.String(), cluster.RefusalTemporary)
 	}

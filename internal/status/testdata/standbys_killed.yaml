@@ -71,14 +71,14 @@ problems:
     code: "keeper-down"
     text: "Keeper keeper1 is silent (last seen 12s ago)."
     remedy:
-      - description: "see whether it has ended, or only can't reach the store, on 10.0.0.2"
+      - description: "check whether that keeper is running and can reach the store; its log is on 10.0.0.2"
       - description: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper1"
   - severity: "warning"
     code: "keeper-down"
     text: "Keeper keeper2 is silent (last seen 9s ago)."
     remedy:
-      - description: "see whether it has ended, or only can't reach the store, on 10.0.0.3"
+      - description: "check whether that keeper is running and can reach the store; its log is on 10.0.0.3"
       - description: "remove it, if it is permanently lost"
         command: "stolonctl removekeeper keeper2"
 verdicts: "current"
