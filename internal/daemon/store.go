@@ -73,9 +73,10 @@ func (c StoreConfig) Check() error {
 		}
 		return nil
 	case "etcd", "etcdv2":
-		return fmt.Errorf("store backend %q is not supported: the etcd v2 API is gone from etcd itself; "+
-			"use --store-backend etcdv3 (the data of 0.17's etcdv2 backend moves by "+
-			"\"stolonctl clusterdata read\" and \"write\")", c.Backend)
+		return fmt.Errorf("store backend %q is not supported, because etcd has removed its v2 API. "+
+			"Don't change the flag for one process at a time, which can give the cluster two masters. "+
+			"Stop all processes, move the cluster data as doc/getting-started/upgrade_legacy.md#the-etcd-v2-api "+
+			"describes, and only then use --store-backend etcdv3", c.Backend)
 	case "kubernetes":
 		return c.checkKubernetes()
 	}

@@ -56,6 +56,7 @@ func TestBackend(t *testing.T) {
 		{"unknown backend", daemon.StoreConfig{Backend: "redis"}, `Unknown store backend: "redis"`},
 		{"etcd names etcdv3", daemon.StoreConfig{Backend: "etcd"}, "--store-backend etcdv3"},
 		{"etcdv2 names etcdv3", daemon.StoreConfig{Backend: "etcdv2"}, "--store-backend etcdv3"},
+		{"etcdv2 names its page", daemon.StoreConfig{Backend: "etcdv2"}, "upgrade_legacy.md#the-etcd-v2-api"},
 		{"kubernetes", daemon.StoreConfig{Backend: "kubernetes"}, "unspecified kubernetes resource kind"},
 		{
 			"kubernetes with secrets",

@@ -15,6 +15,7 @@ nightly_jobs=(
 	"versions19: versions 19"
 	"stores: stores"
 	"upgrade: upgrade"
+	"from017: upgrade 13 15 -run MajorUpgradeFrom017"
 	"subscriptions: upgrade 17 18 -run MajorUpgradeWithManySubscriptions"
 	"workloads: workloads"
 	"transparency13: transparency 13 -seed SEED -rounds 300"

@@ -35,6 +35,16 @@ func (c *Config) PostgresOptions(log *zap.Logger) proc.Options {
 // checkPrograms verifies that PostgreSQL's programs exist and have a supported version.
 func (c *Config) checkPrograms(ctx context.Context) error {
 	where := cmp.Or(c.BinDir, "$PATH")
+	major, _, err := proc.NewRunner(c.BinDir).Version(ctx)
+
+	// This check is the first, because an old version may lack some of the required programs.
+	if err == nil && major < conf.MinMajor {
+		return fmt.Errorf("%w. A newer version can't start this version's data, so keep the keeper of stolon 0.17 until "+
+			"you convert the data as doc/getting-started/upgrade_legacy.md#postgresql-12-or-older describes. "+
+			"If you have no data of PostgreSQL %d, set --pg-bin-path to the programs of a supported version",
+			conf.CheckVersion(major), major)
+	}
+
 	for _, name := range requiredPrograms {
 		if !hasProgram(c.BinDir, name) {
 			return fmt.Errorf("PostgreSQL's program %s is not in %s; "+
@@ -42,7 +52,6 @@ func (c *Config) checkPrograms(ctx context.Context) error {
 		}
 	}
 
-	major, _, err := proc.NewRunner(c.BinDir).Version(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot determine the version of PostgreSQL in %s (--pg-bin-path): %w; "+
 			`repair that installation, so that "postgres -V" works`, where, err)

@@ -27,7 +27,8 @@ func TestPrograms(t *testing.T) {
 	tests := []struct{ version, missing, err string }{
 		{"postgres (PostgreSQL) 13.1", "", ""},
 		{"postgres (PostgreSQL) 18beta1", "", ""},
-		{"postgres (PostgreSQL) 12.22", "", "12"},
+		{"postgres (PostgreSQL) 12.22", "", "upgrade_legacy.md#postgresql-12-or-older"},
+		{"postgres (PostgreSQL) 9.4.26", "pg_rewind", "upgrade_legacy.md#postgresql-12-or-older"},
 		{"postgres (PostgreSQL) 20.0", "", "20"},
 		{"something else", "", "cannot determine the version of PostgreSQL in "},
 		{"postgres (PostgreSQL) 15.1", "initdb", "program initdb is not in /"},

@@ -176,8 +176,7 @@ const (
 // CheckVersion returns an error if a major version is not supported.
 func CheckVersion(major int) error {
 	if major < MinMajor || major > MaxMajor {
-		return fmt.Errorf("PostgreSQL %d is not supported; use one of %d to %d (set --pg-bin-path to its programs)",
-			major, MinMajor, MaxMajor)
+		return fmt.Errorf("PostgreSQL %d is not supported; use one of %d to %d", major, MinMajor, MaxMajor)
 	}
 	return nil
 }
