@@ -157,7 +157,7 @@ func TestPagesNameTheGoThatThePackagesNeed(t *testing.T) {
 	}
 }
 
-// Scripts and alerts that were written for 0.17 match these lines (doc/compat.md).
+// Scripts and alerts that were written for 0.17 match these lines (doc/reference/compat.md).
 func TestLogLinesOf017AreKept(t *testing.T) {
 	var source strings.Builder
 	for _, path := range findFiles(t, "internal", ".go") {

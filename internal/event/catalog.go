@@ -47,7 +47,7 @@ type Definition struct {
 	// Remedy lists what an operator can do. Actions that can lose data are last resorts, and never come first.
 	Remedy []Action
 	// LegacyLog has the lines that 0.17 logs for the event, if they differ from Text. They are logged
-	// instead of Text, because scripts match them (doc/compat.md).
+	// instead of Text, because scripts match them (doc/reference/compat.md).
 	LegacyLog []string
 }
 

@@ -12,7 +12,8 @@ import (
 )
 
 // CompatLog logs the lines with which 0.17 reports the state of a keeper. Scripts match them, for example to find
-// the keeper of the master (doc/compat.md). Only the goroutine that executes the steps may use it.
+// the keeper of the master (doc/reference/compat.md). Only the goroutine that executes the steps
+// may use it.
 type CompatLog struct {
 	log       *zap.Logger
 	snapshots snapshot.Source

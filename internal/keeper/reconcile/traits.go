@@ -20,7 +20,8 @@ type Traits struct {
 	Name string
 	// Activity is what "stolonctl status" shows while the step runs. It is "" if the instance keeps serving.
 	Activity string
-	// Failure is logged if the step fails; "" stands for a general message. Scripts match those of 0.17 (doc/compat.md).
+	// Failure is logged if the step fails; "" stands for a general message. Scripts match those of 0.17
+	// (doc/reference/compat.md).
 	Failure string
 	// Problem is published if the step fails. If it is "", only a repeated failure is published, with the step's name.
 	Problem string

@@ -13,7 +13,8 @@ import (
 	"stolon/internal/cluster"
 )
 
-// The values of Decision.Reason, which are logged. All but the last are the lines of 0.17 (doc/compat.md).
+// The values of Decision.Reason, which are logged. All but the last are the lines of 0.17
+// (doc/reference/compat.md).
 const (
 	noData    = "no clusterdata available, closing connections to master"
 	noProxy   = "no proxy object available, closing connections to master"
