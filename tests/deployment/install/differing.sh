@@ -74,37 +74,48 @@ check_unready_proxy() {
 	want_all_rows
 }
 
-# check_power_cut sets moment to a time between the orders 2 and 3, which follows a change of master.
+# cut_power disconnects the host first, because its kernel would otherwise close the connections.
+cut_power() { docker network disconnect "$net" "$net-$1" && docker kill "$net-$1" >/dev/null; }
+
+restore_power() {
+	docker network connect --ip "$(address "$1")" "$net" "$net-$1"
+	docker start "$net-$1" >/dev/null
+	within 180 "all is well after the power cut" healthy
+	want_all_rows
+}
+
 check_power_cut() {
 	local holder successor drill result
+	[ "$(master db1)" != "$(holders)" ] || switch_over
 	holder=$(holders)
-	as_owner db1 'create table orders as select 1 as n'
-	[ "$(master db1)" = "$holder" ] || move_master_to "$holder"
-	within 60 "all is well before the power cut" healthy
+	[ "$(master db1)" != "$holder" ] || die "the address has followed the master"
 
 	result=$(mktemp)
-	control <<<"$(block "$manual" 'drill --observe' | sed "s/host=[0-9.,]*/host=$virtual_address/; s/1m/25s/")" >"$result" 2>&1 &
+	control <<<"$(block "$manual" 'drill --observe' | sed "s/host=[0-9.,]*/host=$virtual_address/; s/1m/15s/")" >"$result" 2>&1 &
 	drill=$!
 	within 60 "the drill writes" grep -q ^Writing "$result"
-	docker network disconnect "$net" "$net-$holder" # or the kernel would close the connections
-	docker kill "$net-$holder" >/dev/null
+	cut_power "$holder"
 	wait $drill || die "the drill has failed: $(cat "$result")"
-	say "measured: a power cut of the machine with the address and the master: $(grep 'writes paused for' "$result")"
+	say "measured: a power cut of the machine with the address: $(grep 'writes paused for' "$result")"
 	rm "$result"
 
 	successor=$(holders)
-	as_owner "$successor" 'insert into orders values (2)'
-	moment=$(sql "$successor" 'select now()')
-	as_owner "$successor" 'insert into orders values (3)'
-	docker network connect --ip "$(address "$holder")" "$net" "$net-$holder"
-	docker start "$net-$holder" >/dev/null
-	within 180 "all is well after the power cut" healthy
-	want_all_rows
+	restore_power "$holder"
 	on "$holder" <<<'systemctl is-active --quiet stolon-keepalived stolon-backup-server' || die "a service has not started with the machine"
 	want_holder "$successor" "the machine has returned"
 }
 
 check_restore_across_failover() {
+	local failed survivor moment
+	failed=$(master db1) survivor=$(other "$failed")
+	as_owner db1 'create table orders as select 1 as n'
+	cut_power "$failed"
+	within 60 "another machine has the master" another "$survivor" "$failed"
+	as_owner "$survivor" 'insert into orders values (2)'
+	moment=$(sql "$survivor" 'select now()')
+	as_owner "$survivor" 'insert into orders values (3)'
+	restore_power "$failed"
+
 	want_last_backup db7 true
 	sql db1 'select pg_switch_wal()' >/dev/null
 	await_archive "the archive has the orders"
@@ -116,13 +127,13 @@ check_restore_across_failover() {
 check_backup_fallbacks() {
 	local master
 	master=$(master db1)
-	on db7 <<<'ip rule add dport 8432 prohibit'
+	on db7 <<<'ip rule add dport 8432 prohibit; systemctl set-environment PGBACKREST_IO_TIMEOUT=1'
 	run_schedule
 	[ "$(backup_count)" = 0 ] || die "the master has not left the backup to the standby"
 	on "$master" <<<'sed -i "s/150 \* 60/0/" /usr/bin/stolon-backup; sleep 1; systemctl start stolon-backup'
 	want_last_backup "$master" false
 	on "$master" <<<'sed -i "s/since > 0/since > 150 * 60/" /usr/bin/stolon-backup'
-	on db7 <<<'ip rule del dport 8432 prohibit'
+	on db7 <<<'ip rule del dport 8432 prohibit; systemctl unset-environment PGBACKREST_IO_TIMEOUT'
 
 	on db1 <<<"stolonctl update --patch 'maxSynchronousStandbys: 2' && stolonctl wait" >/dev/null
 	on db7 <<<'systemctl stop stolon-keeper'
