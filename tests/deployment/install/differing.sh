@@ -56,10 +56,9 @@ check_differing_installation() {
 	want_reports_machine db7
 	want_last_backup db7 true
 
-	local holder
-	holder=$(holders)
+	want_holder db1 "the installation"
 	want_complete_cluster
-	want_holder "$holder" "a second run"
+	want_holder db1 "a second run"
 	on db2 <<<'systemctl start stolon-backup-heartbeat; python3 -c "import urllib.request as r; print(r.urlopen(\"http://10.77.0.12:9432\").read())"' |
 		grep -q 'Last backup</h2><p>It ended' || die "the status page lacks the last backup"
 }
@@ -71,6 +70,11 @@ check_unready_proxy() {
 	within 30 "the address leaves a proxy that hangs" is_held_by_another "$holder"
 	on "$holder" <<<'systemctl kill --signal CONT stolon-proxy'
 	within 60 "all is well again" healthy
+
+	holder=$(holders)
+	on "$holder" <<<'systemctl stop stolon-pgbouncer'
+	within 30 "the address leaves a machine without PgBouncer" is_held_by_another "$holder"
+	on "$holder" <<<'systemctl start stolon-pgbouncer'
 	want_all_rows
 }
 

@@ -20,11 +20,13 @@
       ansible.builtin.shell: systemctl daemon-reload && systemctl try-reload-or-restart stolon-keepalived
       changed_when: false
 
-    - name: Start keepalived
+    # The machine that starts first takes the address.
+    - name: Start keepalived in the order of the inventory
       ansible.builtin.systemd:
         name: stolon-keepalived
         state: started
         enabled: true
+      throttle: 1
       when: not ansible_check_mode and 'stolon-keepalived' not in stolon_machine.services
 
 - name: Require one holder of the address
