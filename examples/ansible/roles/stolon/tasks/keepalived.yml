@@ -3,6 +3,12 @@
 - name: Configure keepalived
   when: stolon_has_keepalived
   block:
+    - name: Find the interface through which the machines reach each other
+      ansible.builtin.command: ip -o address show to {{ stolon_addresses[inventory_hostname] }}
+      register: stolon_own_network
+      changed_when: false
+      check_mode: false
+
     - name: Write keepalived's configuration
       ansible.builtin.template:
         src: keepalived.conf.j2
