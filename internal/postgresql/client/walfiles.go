@@ -31,6 +31,9 @@ type walFiles struct {
 	summary      walSummary
 	pending      chan walSummary // gets the result of the listing in the background; nil if there is none
 	listings     sync.WaitGroup
+
+	names   pgwal.Cache[pgwal.Segments]
+	backlog pgwal.Cache[pgwal.ArchiveBacklog]
 }
 
 // walSummary is the result of listing pg_wal and archive_status.
@@ -55,9 +58,20 @@ func (f *walFiles) summarize(segments pgwal.Segments, s postgresql.Sample) walSu
 	if s.Primary {
 		summary.missing = pgwal.MissingSegment(f.dataDir, s.TimelineID, s.Position, s.SegmentSize)
 	}
-	summary.unarchived, summary.archiveWait, summary.err = f.dir.Unarchived()
+	backlog, err := f.backlog.Get(f.dir, f.dir.Unarchived)
+	summary.unarchived, summary.err = backlog.Files, err
+	if !backlog.Since.IsZero() {
+		summary.archiveWait = time.Since(backlog.Since)
+	}
 	summary.at = time.Now()
 	return summary
+}
+
+// list returns the segments in pg_wal, which have that size in bytes.
+func (f *walFiles) list(size uint64) (pgwal.Segments, error) {
+	segments, err := f.names.Get(f.dir, func() (pgwal.Segments, error) { return f.dir.Segments(0) })
+	segments.Size = size
+	return segments, err
 }
 
 func (f *walFiles) isLarge() bool { return f.summary.segments > maxListedSegments }
@@ -71,7 +85,7 @@ func (f *walFiles) listsInBackground(s *postgresql.Sample) bool {
 // segments returns the current segments, or at least those from which a standby's timeline can be derived.
 func (f *walFiles) segments(s *postgresql.Sample, state serverState) (pgwal.Segments, error) {
 	if !f.listsInBackground(s) {
-		return f.dir.Segments(s.SegmentSize)
+		return f.list(s.SegmentSize)
 	}
 	found := pgwal.Segments{Size: s.SegmentSize}
 	if s.Primary {
@@ -92,7 +106,7 @@ func (f *walFiles) segments(s *postgresql.Sample, state serverState) (pgwal.Segm
 	}
 
 	if found.NewestTimeline() < newest { // that timeline may have a segment at another position
-		return f.dir.Segments(s.SegmentSize)
+		return f.list(s.SegmentSize)
 	}
 	return found, nil
 }
@@ -134,7 +148,7 @@ func (f *walFiles) refreshInBackground(s postgresql.Sample) {
 	result := make(chan walSummary, 1)
 	f.pending = result
 	f.listings.Go(func() {
-		if segments, err := f.dir.Segments(s.SegmentSize); err != nil {
+		if segments, err := f.list(s.SegmentSize); err != nil {
 			result <- walSummary{at: time.Now(), err: err}
 		} else {
 			result <- f.summarize(segments, s)

@@ -41,6 +41,7 @@ type Backlog struct {
 	layout   layout.Layout
 	pgWAL    Dir
 	programs *proc.Runner
+	entries  Cache[[]wal.Entry] // of pgWAL, for the methods that are called every second
 
 	mu sync.Mutex // held while files enter a backlog or change their status, and while an empty backlog is removed
 	// padded has the names of the segments that PrepareSegments need not read again. They may wait for the archiver
@@ -260,7 +261,7 @@ func (b *Backlog) PrepareSegments(clusterUID string, own wal.Branch, pad bool) e
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	entries, err := b.pgWAL.Entries()
+	entries, err := b.entries.Get(b.pgWAL, b.pgWAL.Entries)
 	next := slices.IndexFunc(entries, func(e wal.Entry) bool { return e.Kind == wal.Segment && e.Status == wal.Ready })
 	padded := map[string]bool{}
 	for i, e := range entries {

@@ -3,6 +3,7 @@
 // Start with Dir, which only reads:
 //
 //   - dir.go lists segments, history files and archive statuses.
+//   - cache.go avoids listing them again while they are the same.
 //   - records.go parses and validates records. With it, end.go finds the end of the WAL, fingerprint.go the bytes that
 //     identify a history, check.go the defects of a segment from the archive, and missing.go a deleted segment.
 //
@@ -168,25 +169,30 @@ func (d Dir) Entries() ([]wal.Entry, error) {
 	return entries, err
 }
 
-// Unarchived returns the number of files that the archiver has yet to archive, and for how long the first
-// of them has waited.
-func (d Dir) Unarchived() (n int, waited time.Duration, err error) {
+// An ArchiveBacklog describes the files that the archiver has yet to archive.
+type ArchiveBacklog struct {
+	Files int
+	Since time.Time // when the first of them became ready; zero if that is unknown
+}
+
+// Unarchived returns the backlog of the archiver.
+func (d Dir) Unarchived() (backlog ArchiveBacklog, err error) {
 	entries, err := os.ReadDir(d.StatusDir())
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, 0, nil
+		return backlog, nil
 	}
 	for _, e := range entries {
 		if !strings.HasSuffix(e.Name(), "."+string(wal.Ready)) {
 			continue
 		}
-		if n++; n > 1 {
+		if backlog.Files++; backlog.Files > 1 {
 			continue
 		}
 		if info, err := e.Info(); err == nil { // otherwise the file has just been archived
-			waited = time.Since(info.ModTime())
+			backlog.Since = info.ModTime()
 		}
 	}
-	return n, waited, err
+	return backlog, err
 }
 
 // Hash returns the SHA-256 of a range of a file.
@@ -214,7 +220,7 @@ type Segments struct {
 // A segment before a gap, which remains only because it is not archived yet, doesn't count: a standby that streams from
 // there would stop at the gap.
 func (s Segments) Oldest(position wal.LSN) string {
-	names := map[string]string{} // of the earliest timeline at each position
+	names := make(map[string]string, len(s.Names)) // of the earliest timeline at each position
 	for _, name := range slices.Backward(s.Names) {
 		names[wal.WithoutTimeline(name)] = name
 	}

@@ -68,7 +68,7 @@ func (b *Backlog) inheritFile(clusterUID string, e wal.Entry, own wal.Branch) er
 
 // FirstUnarchived returns the beginning of the first segment that the backlog or the primary has yet to archive.
 func (b *Backlog) FirstUnarchived(clusterUID string, own wal.Branch) (wal.LSN, error) {
-	entries, err := b.pgWAL.Entries()
+	entries, err := b.entries.Get(b.pgWAL, b.pgWAL.Entries)
 	if err != nil {
 		return 0, err
 	}

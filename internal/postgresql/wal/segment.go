@@ -2,14 +2,14 @@ package wal
 
 import (
 	"fmt"
-	"regexp"
+	"strings"
 )
-
-var segmentName = regexp.MustCompile(`^[0-9A-F]{24}$`)
 
 // IsSegmentName reports whether name is that of a WAL segment file: 24
 // upper-case hexadecimal digits.
-func IsSegmentName(name string) bool { return segmentName.MatchString(name) }
+func IsSegmentName(name string) bool {
+	return len(name) == 24 && strings.Trim(name, "0123456789ABCDEF") == ""
+}
 
 // WithoutTimeline returns the position part of a segment's name, by which segments of different
 // timelines can be compared. It returns "" for any other name.
