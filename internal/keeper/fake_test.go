@@ -542,6 +542,10 @@ func (f fakeClient) EnableSlotFailover(context.Context, string) error { return n
 
 func (f fakeClient) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
+func (f fakeClient) UnloggedRelations(context.Context, int) cluster.Inventory {
+	return cluster.Inventory{}
+}
+
 func (f fakeClient) UnloggedRows(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
 // fakeDataDir implements DataDirectory and monitor.DataReader on the state of a fake.

@@ -161,6 +161,29 @@ func TestSwitchoverAcceptsWhatLosesNoRows(t *testing.T) {
 	c.AwaitMaster(waitTimeout, standby)
 }
 
+// The search for unlogged rows connects only to the databases whose tables have pages.
+func TestUnloggedTablesWithEmptyFilesNeedNoInspection(t *testing.T) {
+	t.Parallel()
+	c := startLogical(t, 2, nil)
+	master, standby := pair(c)
+	master.SQL().Query("create database closed")
+	closed := master.SQL().With("dbname=closed")
+	closed.Query("create unlogged table queue (n int primary key)")
+	closed.Query("insert into queue select generate_series(1, 1000); delete from queue")
+	master.SQL().Query("alter database closed allow_connections false")
+	c.WantCtl(1, "VACUUM", "switchover", "--yes")
+
+	master.SQL().Query("alter database closed allow_connections true")
+	harness.Await(t, waitTimeout, "VACUUM has truncated the table, but not its index", func() (string, bool) {
+		closed.Query("vacuum queue")
+		sizes := closed.Query("select pg_relation_size('queue'), pg_indexes_size('queue') > 8192")
+		return sizes, sizes == "0|true"
+	})
+	master.SQL().Query("alter database closed allow_connections false")
+	c.Ctl("switchover", "--yes")
+	c.AwaitMaster(waitTimeout, standby)
+}
+
 // The other site has no unlogged rows.
 func TestDemotionRefusesALoss(t *testing.T) {
 	t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
@@ -17,27 +18,50 @@ const (
 	selectLoginNames = "select " + loginName + " from pg_database"
 )
 
-// unloggedDatabasesQuery lists the databases that have unlogged relations: none on a standby. It leaves out those whose
-// removal was interrupted (datconnlimit -2, DATCONNLIMIT_INVALID_DB in pg_database.h). Each unlogged relation has an
-// initialization fork, and has no rows unless its main fork is larger. So this needs no connection to a database, which
-// that may not even allow.
+// unloggedDatabasesQuery lists the databases that have unlogged relations, with their unloggedContent: none on a
+// standby. It leaves out those whose removal was interrupted (datconnlimit -2, DATCONNLIMIT_INVALID_DB in
+// pg_database.h).
+//
+// It needs no connection to a database, which takes long and which the database may not even allow. Each unlogged
+// relation has an initialization fork. That of a table is empty, and the table has no rows if its main fork is empty
+// too. That of a sequence is a page that ends with SEQ_MAGIC (sequence.c). The others are those of indexes.
 const unloggedDatabasesQuery = `
 	with tablespaces (path) as (
 		select 'base' union all
 		select format('pg_tblspc/%s/%s', link, version)
 		from pg_ls_dir('pg_tblspc') link, pg_ls_dir('pg_tblspc/' || link, true, false) version
-		where link ~ '^[0-9]+$' and version like 'PG\_%')
-	select ` + loginName + `, coalesce(bool_or(
-		(pg_stat_file(dir || left(file, -length('_init')), true)).size > (pg_stat_file(dir || file, true)).size), false)
-	from pg_database d, tablespaces, format('%s/%s/', path, d.oid) dir, pg_ls_dir(dir, true, false) file
-	where not pg_is_in_recovery() and datconnlimit <> -2 and file like '%\_init'
+		where link ~ '^[0-9]+$' and version like 'PG\_%'),
+	forks as materialized (
+		select datname, dir || file as path
+		from pg_database d, tablespaces, format('%s/%s/', path, d.oid) dir, pg_ls_dir(dir, true, false) file
+		where not pg_is_in_recovery() and datconnlimit <> -2 and file like '%\_init')
+	select ` + loginName + `, max(case
+		when init.size = 0 and (pg_stat_file(left(path, -length('_init')), true)).size > 0 then 2
+		when init.size = 0 then 0
+		when encode(pg_read_binary_file(path, init.size - 8, 4, true), 'hex') in ('17170000', '00001717') then 1
+		else 0 end)
+	from forks, pg_stat_file(path, true) init
 	group by datname
 	order by 2 desc, datname`
 
+// unloggedContent is the most that the files of a database's unlogged relations may have. The values are those of
+// unloggedDatabasesQuery.
+type unloggedContent int
+
+const (
+	emptyTables unloggedContent = iota
+	sequences
+	tableRows
+)
+
+// sequenceSearchTimeout limits the search in the databases that have unlogged sequences but no unlogged rows. Their
+// loss is only announced, and most belong to an unlogged table.
+const sequenceSearchTimeout = 500 * time.Millisecond
+
 // An unloggedDatabase is a row of unloggedDatabasesQuery.
 type unloggedDatabase struct {
-	name        string
-	mayHaveRows bool
+	name    string
+	content unloggedContent
 }
 
 // unloggedRelationsQuery lists a database's unlogged tables, and its unlogged sequences that don't belong to such a
@@ -60,8 +84,8 @@ type unloggedRelation struct {
 }
 
 // Inventory lists the objects that are not replicated, with at most maxNames names of each kind of unlogged relation.
-// It connects to each database that has such relations. If that fails or ctx ends, it returns what it has found, and
-// the reason in Incomplete unless it has missed only empty tables and sequences.
+// It connects to each database that may have unlogged rows or sequences. If that fails or ctx ends, it returns what it
+// has found, and the reason in Incomplete unless it has missed only sequences. EmptyUnlogged is not complete.
 func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory {
 	slots, err := c.Slots(ctx)
 	if err != nil {
@@ -80,7 +104,7 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 		}
 	}
 
-	c.addUnlogged(ctx, &inv, maxNames, true)
+	c.addUnlogged(ctx, &inv, maxNames, sequences)
 	return inv
 }
 
@@ -88,13 +112,19 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 // because it connects only to the databases that may have unlogged rows.
 func (c *Client) UnloggedRows(ctx context.Context, maxNames int) cluster.Inventory {
 	var inv cluster.Inventory
-	c.addUnlogged(ctx, &inv, maxNames, false)
+	c.addUnlogged(ctx, &inv, maxNames, tableRows)
 	return inv
 }
 
-// addUnlogged adds the unlogged relations of the databases that may have unlogged rows to inv, or with all those of
-// every database.
-func (c *Client) addUnlogged(ctx context.Context, inv *cluster.Inventory, maxNames int, all bool) {
+// UnloggedRelations returns an Inventory without the slots. It connects to each database that has an unlogged relation.
+func (c *Client) UnloggedRelations(ctx context.Context, maxNames int) cluster.Inventory {
+	var inv cluster.Inventory
+	c.addUnlogged(ctx, &inv, maxNames, emptyTables)
+	return inv
+}
+
+// addUnlogged adds to inv the unlogged relations of the databases that may have at least that content.
+func (c *Client) addUnlogged(ctx context.Context, inv *cluster.Inventory, maxNames int, least unloggedContent) {
 	databases, err := c.unloggedDatabases(ctx)
 	if err != nil {
 		inv.Incomplete = "list databases: " + err.Error()
@@ -102,17 +132,24 @@ func (c *Client) addUnlogged(ctx context.Context, inv *cluster.Inventory, maxNam
 	}
 
 	var failures []error
+	var sequenceSearch time.Duration
 	for _, database := range databases {
-		if !all && !database.mayHaveRows {
-			continue
+		if database.content < least || (least == sequences && sequenceSearch >= sequenceSearchTimeout) {
+			break
 		}
+		began := time.Now()
 		err := c.runCheck(ctx, c.local.in(database.name), addUnloggedRelations(inv, maxNames))
-		if err != nil && database.mayHaveRows {
+		switch {
+		case database.content != tableRows:
+			sequenceSearch += time.Since(began)
+		case err != nil:
 			failures = append(failures, fmt.Errorf("database %q: %w", database.name, err))
 		}
 	}
 	if len(failures) > 0 {
-		inv.Incomplete = fmt.Sprintf("%d of %d databases were not inspected; %v", len(failures), len(databases), failures[0])
+		inv.Incomplete = fmt.Sprintf("%d of %d databases were not inspected; %v "+
+			"(unlogged tables whose rows were deleted need no inspection after VACUUM)",
+			len(failures), len(databases), failures[0])
 	}
 }
 
@@ -120,7 +157,7 @@ func (c *Client) addUnlogged(ctx context.Context, inv *cluster.Inventory, maxNam
 func (c *Client) unloggedDatabases(ctx context.Context) (databases []unloggedDatabase, err error) {
 	list := func(ctx context.Context, conn *sql.Conn) (err error) {
 		databases, err = queryRows(ctx, conn, unloggedDatabasesQuery, func(rows *sql.Rows) (d unloggedDatabase, err error) {
-			err = rows.Scan(&d.name, &d.mayHaveRows)
+			err = rows.Scan(&d.name, &d.content)
 			return d, err
 		})
 		return err

@@ -32,6 +32,7 @@ type clientReader interface {
 	SetRequestTimeout(timeout time.Duration)
 	Show(ctx context.Context, name string) (string, error)
 	Slots(ctx context.Context) ([]postgresql.Slot, error)
+	UnloggedRelations(ctx context.Context, maxNames int) cluster.Inventory
 	UnloggedRows(ctx context.Context, maxNames int) cluster.Inventory
 }
 

@@ -347,6 +347,9 @@ func (c Client) EnableSlotFailover(context.Context, string) error { return error
 // Inventory is empty: simulated users have neither slots nor unlogged tables.
 func (c Client) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
+// UnloggedRelations finds nothing.
+func (c Client) UnloggedRelations(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
+
 // UnloggedRows finds none, like Inventory.
 func (c Client) UnloggedRows(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 

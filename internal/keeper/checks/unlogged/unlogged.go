@@ -17,7 +17,7 @@ const pollInterval = time.Second
 
 // Client is the part of client.Client that a Recorder uses.
 type Client interface {
-	Inventory(ctx context.Context, maxNames int) cluster.Inventory
+	UnloggedRelations(ctx context.Context, maxNames int) cluster.Inventory
 }
 
 // Recorder records the tables after each failover.
@@ -38,7 +38,7 @@ func (r Recorder) Run(ctx context.Context) {
 		recorded = failovers
 
 		queryCtx, cancel := view.WithRequestTimeout(ctx)
-		if names := r.Client.Inventory(queryCtx, cluster.MaxRecordedNames).UnloggedRelations(); names != "" {
+		if names := r.Client.UnloggedRelations(queryCtx, cluster.MaxRecordedNames).UnloggedRelations(); names != "" {
 			r.History.Add(event.UnloggedTablesEmptied, names)
 		}
 		cancel()
