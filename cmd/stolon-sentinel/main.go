@@ -145,7 +145,12 @@ func (o *options) readInitialSpec(log *zap.Logger) (*cluster.Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot parse provided initial cluster config: %w; %s", input.Locate(err), remedy)
 	}
-	for _, field := range cluster.UnknownFields(input.JSON) {
+	unknown := cluster.UnknownFields(input.JSON)
+	for i, field := range unknown {
+		if i == cluster.MaxReportedFields {
+			log.Warn("the initial cluster spec has more unknown fields", zap.Int("count", len(unknown)-i))
+			break
+		}
 		log.Warn("the initial cluster spec has an unknown field, which is ignored",
 			zap.String("field", field), zap.String("nearestField", cluster.NearestField(field)))
 	}

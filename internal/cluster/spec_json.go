@@ -23,6 +23,9 @@ func ParseSpec(data []byte) (*Spec, error) {
 	return s, nil
 }
 
+// MaxReportedFields is how many of the UnknownFields get a warning of their own.
+const MaxReportedFields = 5
+
 // UnknownFields returns the paths of the fields in a spec or a patch that Spec doesn't have.
 func UnknownFields(data []byte) []string {
 	var tree any

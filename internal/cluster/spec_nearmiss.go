@@ -21,7 +21,8 @@ func CheckNearMisses(input []byte) error {
 // nearMiss returns the field whose name is the last element of path, at any level, except for case, separators and a
 // typing error. It returns "" if there is none.
 func nearMiss(path string) string {
-	name := strings.NewReplacer("_", "", "-", "", " ", "").Replace(strings.ToLower(lastElement(path)))
+	isSeparator := func(r rune) bool { return r == '_' || r == '-' || r == ' ' }
+	name := strings.Join(strings.FieldsFunc(strings.ToLower(lastElement(path)), isSeparator), "")
 	tolerance := 2 // two swapped letters count twice
 	if len(name) < 5 {
 		tolerance = 1
@@ -29,11 +30,11 @@ func nearMiss(path string) string {
 
 	meant, least := "", tolerance+1
 	for _, row := range specTable {
-		candidate := strings.ToLower(lastElement(row.path))
-		if len(name) > len(candidate)+tolerance {
+		candidate := lastElement(row.path)
+		if len(name) > len(candidate)+tolerance || len(candidate) > len(name)+tolerance {
 			continue
 		}
-		if distance := editDistance(name, candidate); distance < least {
+		if distance := editDistance(name, strings.ToLower(candidate), least); distance < least {
 			meant, least = row.path, distance
 		}
 	}

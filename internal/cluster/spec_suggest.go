@@ -1,6 +1,9 @@
 package cluster
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // NearestField returns the path of the field that the path of an unknown one most likely stands for: a
 // similar name, or the same name at another level. It returns "" if no field is similar.
@@ -15,7 +18,7 @@ func NearestField(path string) string {
 	nearest, least := "", len(name)/3+1
 	for _, row := range specTable {
 		candidate := strings.ToLower(row.path)
-		distance := min(editDistance(path, candidate), 1+editDistance(name, lastElement(candidate)))
+		distance := min(editDistance(path, candidate, least), 1+editDistance(name, lastElement(candidate), least))
 		if distance < least {
 			nearest, least = row.path, distance
 		}
@@ -25,8 +28,8 @@ func NearestField(path string) string {
 
 func lastElement(path string) string { return path[strings.LastIndex(path, ".")+1:] }
 
-// editDistance returns the Levenshtein distance of two strings, in bytes.
-func editDistance(a, b string) int {
+// editDistance returns the Levenshtein distance of two strings, in bytes, or limit as soon as it can't be less.
+func editDistance(a, b string, limit int) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
@@ -41,6 +44,9 @@ func editDistance(a, b string) int {
 			}
 			diagonal = row[j+1]
 			row[j+1] = min(substitution, row[j]+1, row[j+1]+1)
+		}
+		if slices.Min(row) >= limit {
+			return limit
 		}
 	}
 	return row[len(b)]

@@ -148,7 +148,12 @@ func warnIgnoredParameters(e *env, before, after cluster.Settings) {
 
 // warnUnknownFields warns about fields that don't exist, which are usually misspelled.
 func warnUnknownFields(e *env, input []byte) {
-	for _, field := range cluster.UnknownFields(input) {
+	unknown := cluster.UnknownFields(input)
+	for i, field := range unknown {
+		if i == cluster.MaxReportedFields {
+			e.warnf("%d more unknown fields are ignored", len(unknown)-i)
+			return
+		}
 		e.warnf("the cluster spec has no field %q; it is ignored; %s", field, fieldHint(field))
 	}
 }
