@@ -50,9 +50,6 @@ type Checkup struct {
 	ReadOnlyDatabases []string `json:"readOnlyDatabases,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.
 	MD5Passwords int `json:"md5Passwords,omitempty"`
-	// Collations repeats Environment.Collations. During a rolling update, a proxy that doesn't know that field would
-	// otherwise give the updated standbys no clients.
-	Collations map[string]string `json:"collations,omitempty"`
 	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local. For a
 	// subscription only local counts, because the commit guard makes off wait.
 	AsyncCommits []CommitSetting `json:"asyncCommits,omitempty"`

@@ -38,6 +38,7 @@ var retired = map[string]string{
 	"ext/elections":               "format 1 copied an election's input there, only for support bundles",
 
 	"keepers/postgresState/traffic": "status only guessed from it why standbys are slow",
+	"keepers/checkup/collations":    "keepers/environment has them",
 	"keepers/missingExtensions":     "keepers/environment has the result of each new check",
 }
 

@@ -66,7 +66,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		SourceFault:   r.stepFailure(s).Source,
 		Problems:      r.problems(s),
 		Events:        r.opts.Progress.History.Latest(),
-		Checkup:       r.currentCheckup(s, listing, environment),
+		Checkup:       r.currentCheckup(s, listing),
 		SyncedSlots:   listing.Synced(),
 		FailoverSlots: listing.Failover(s.Cluster.Settings()),
 		LogicalSlots:  listing.Logical,
@@ -133,10 +133,8 @@ func (r *Reporter) results(s snapshot.Snapshot) cluster.Results {
 	return results.For(s.Cluster.Requests.Operations)
 }
 
-// currentCheckup returns the latest checkup with the current volumes, slots and collations, or nil before the first.
-func (r *Reporter) currentCheckup(
-	s snapshot.Snapshot, listing slots.Listing, environment *cluster.EnvironmentReport,
-) *cluster.Checkup {
+// currentCheckup returns the latest checkup with the current volumes and slots, or nil before the first.
+func (r *Reporter) currentCheckup(s snapshot.Snapshot, listing slots.Listing) *cluster.Checkup {
 	latest := r.opts.Checkup()
 	if latest == nil {
 		return nil
@@ -146,9 +144,6 @@ func (r *Reporter) currentCheckup(
 	checkup.Volumes = r.opts.Disks.Volumes()
 	if s.Instance.Queried {
 		checkup.RetainingSlots = listing.Retaining(cluster.WALVolume(checkup.Volumes))
-	}
-	if environment != nil && environment.Checked != nil {
-		checkup.Collations = environment.Checked.Collations
 	}
 	return &checkup
 }
