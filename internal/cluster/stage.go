@@ -77,8 +77,10 @@ type Stage struct {
 	// Stalled if the commits wait in a queue that advances.
 	Idle time.Duration `json:"idle,omitempty"` // nanoseconds in JSON
 	// Rate is how many bytes per second have passed the stage since it last had no work; 0 if unknown.
-	Rate  uint64     `json:"rate,omitempty"`
-	Cause StallCause `json:"cause,omitempty"`
+	Rate uint64 `json:"rate,omitempty"`
+	// Inflow is how many bytes per second have arrived at a StageFlush in the same time; 0 if unknown.
+	Inflow uint64     `json:"inflow,omitempty"`
+	Cause  StallCause `json:"cause,omitempty"`
 	// Command is the name of a parameter, such as "restore_command". Its value may contain secrets.
 	Command string `json:"command,omitempty"`
 	// Error is why the keeper's test login at an external upstream has failed, for a StageReceive, and the I/O error of

@@ -107,7 +107,14 @@ func failingCommits(b *builder, master Keeper) []event.Problem {
 	}
 	s := b.reportOf(master).Stages.Get(cluster.StageCommit)
 	p := event.CommitsFail.Problem(master.UID, FormatDuration(s.Idle), because(s))
-	return []event.Problem{p.With(stallRemedy(master, s))}
+	remedy := []event.Action{stallRemedy(master, s)}
+
+	// The sentinel keeps a master that may only be overloaded for minutes, so the decision is the operator's.
+	isExcused := !s.CommitsStalled && (s.Cause == cluster.WaitsForDisk || s.Cause == cluster.WaitsForCPU)
+	if isExcused && s.Idle >= b.settings.FailInterval.Duration && b.status.Failover.Synchronous {
+		remedy = append(remedy, b.failMaster("replace the master, if the cause is its machine and not its load")...)
+	}
+	return []event.Problem{p.With(remedy...)}
 }
 
 // queuedCommits reports that commits wait for long, although the WAL before them advances, or for a processor.
@@ -119,7 +126,11 @@ func queuedCommits(b *builder, master Keeper) []event.Problem {
 
 	s, stalled := b.stall(master, cluster.StageCommit)
 	if s.Cause == cluster.WaitsForCPU {
-		return []event.Problem{event.MasterOverloaded.Problem(master.UID).With(stallRemedy(master, s))}
+		p := event.MasterOverloaded.Problem(master.UID)
+		if !stalled { // otherwise failingCommits has the remedy
+			p = p.With(stallRemedy(master, s))
+		}
+		return []event.Problem{p}
 	}
 
 	// Other problems report a stall, but blockedWrites needs a sample.
@@ -129,11 +140,29 @@ func queuedCommits(b *builder, master Keeper) []event.Problem {
 	}
 
 	cause := "which its disk is writing"
+	remedy := event.Action{Do: "wait for the bulk writes to end, or run fewer of them at a time"}
 	if s.Cause == cluster.WaitsForStandby {
 		cause = "which " + cmp.Or(b.Data.KeeperOf(s.DB), "a standby") + " has yet to confirm"
+		if rates, action, ok := b.outrunStandby(master, s); ok {
+			cause, remedy = cause+": "+rates, action
+		}
 	}
-	p := event.CommitsSlow.Problem(master.UID, FormatDuration(s.Idle), cause)
-	return []event.Problem{p.With(event.Action{Do: "wait for the bulk writes to end, or run fewer of them at a time"})}
+	return []event.Problem{event.CommitsSlow.Problem(master.UID, FormatDuration(s.Idle), cause).With(remedy)}
+}
+
+// outrunStandby explains a wait of the commits for a standby that confirms WAL more slowly than the master has written
+// it. ok is false if the rates don't show that.
+func (b *builder) outrunStandby(master Keeper, commits cluster.Stage) (rates string, remedy event.Action, ok bool) {
+	s := b.reportOf(master).Stages.Flush(commits.DB)
+	if commits.AwaitsReplay || s.State == cluster.Stalled || s.Rate == 0 || s.Inflow <= s.Rate {
+		return "", event.Action{}, false
+	}
+
+	rates = fmt.Sprintf("the master has written %s of WAL per second, but that standby's link or disk takes only %s",
+		FormatBytes(s.Inflow), FormatBytes(s.Rate))
+	remedy.Do = fmt.Sprintf("slow down or cancel the job that writes in bulk; commits are prompt again once the "+
+		"standby has the %s that wait, which takes about %s", FormatBytes(s.Backlog), FormatDuration(backlogTime(s)))
+	return rates, remedy, true
 }
 
 // slowWALDisk returns the problem of a master whose disk is too slow for any load.
@@ -262,8 +291,8 @@ func stallRemedy(k Keeper, s cluster.Stage) event.Action {
 	return k.onHost("find the cause in PostgreSQL's log")
 }
 
-// replayTime estimates how long the backlog of a replay stage takes. It returns 0 if the rate is unknown.
-func replayTime(s cluster.Stage) time.Duration {
+// backlogTime estimates how long the stage takes for its backlog. It returns 0 if the rate is unknown.
+func backlogTime(s cluster.Stage) time.Duration {
 	if s.Rate == 0 || s.State == cluster.Stalled {
 		return 0
 	}
@@ -274,7 +303,7 @@ func replayTime(s cluster.Stage) time.Duration {
 // describeReplayBacklog says what a promotion has to wait for, or returns "" if that is negligible.
 func describeReplayBacklog(s cluster.Stage) string {
 	text := FormatBytes(s.Backlog) + " of WAL left to replay"
-	switch duration := replayTime(s); {
+	switch duration := backlogTime(s); {
 	case s.State == cluster.Stalled:
 		return text + ", without progress for " + FormatDuration(s.Idle) + because(s)
 	case duration >= time.Second:

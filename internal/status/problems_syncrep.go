@@ -63,8 +63,12 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 		}
 	}
 	awaitsConnectedStandby := stalled && commits.Cause == cluster.WaitsForStandby && len(causes) == 0
+	rates, slowDown, isOutrun := b.outrunStandby(master, commits)
 	if awaitsConnectedStandby {
 		causes = append(causes, b.describeSlowConfirmation(commits))
+		if isOutrun {
+			causes = append(causes, "because "+rates)
+		}
 	}
 	if len(causes) == 0 {
 		return nil
@@ -81,6 +85,8 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 				"this doesn't override the setting of a session or a role",
 				`{"pgParameters": {"synchronous_commit": "on"}}`),
 		}
+	case awaitsConnectedStandby && isOutrun:
+		remedy[0] = slowDown
 	case awaitsConnectedStandby:
 		// Its disk may only be saturated, which is no reason to give up durability. If it hangs, wal_sender_timeout
 		// disconnects it.

@@ -41,6 +41,16 @@ var scenarios = []struct {
 		s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFails, Error: `could not access file "absent"`}
 		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageLoginsFail, true
 	}},
+	{"master_lacks_processor_time", status.Down, func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForCPU})
+		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageCommitsFail, true
+	}},
+	{"bulk_job_outruns_the_standby", status.Down, func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
+		flush := cluster.Stage{Kind: cluster.StageFlush, DB: "db1", Backlog: 900e6, Rate: 10e6, Inflow: 40e6}
+		s.postgres("keeper0").Stages = append(s.postgres("keeper0").Stages, flush)
+		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageCommitsWait, true
+	}},
 	{"standby_cannot_serve", status.Healthy, func(s *fixture) {
 		shop := cluster.Subject{Kind: cluster.SubjectDatabase, Database: "shop"}
 		s.setEnvironment("keeper0", cluster.Environment{Findings: []cluster.Finding{{Subject: shop, Works: true}}})

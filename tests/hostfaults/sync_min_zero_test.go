@@ -132,3 +132,17 @@ func TestStandbysAreNotDroppedForAHungMaster(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusSaysThatABulkJobOutrunsTheStandby(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 2, harness.Spec{"synchronousReplication": true})
+	undo := s.net.Host(s.standby.UID).LimitRate(1, s.master.Port)
+	s.master.SQL().StartQuery("select count(pg_logical_emit_message(true, 'test', repeat('x', 1 << 20))::text || " +
+		"pg_sleep(0.2)::text) from generate_series(1, 200)")
+
+	found, _ := s.AwaitProblem(waitTimeout, "status", "of WAL per second, but that standby")
+	t.Log(found)
+	undo()
+	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	s.AwaitMaster(waitTimeout, s.master)
+}

@@ -57,6 +57,8 @@ type observer struct {
 	errors      []clientError
 	requestedAt time.Time // of the switchover; zero before
 	fenced      bool      // the switchover has disconnected the clients
+	listed      []string  // the synchronous standbys in the last sample
+	unlistings  int       // how often one of them has left that list before the switchover
 }
 
 type clientError struct {
@@ -140,6 +142,11 @@ func (o *observer) inspectStatus(snapshot live.Snapshot) {
 		sample.commitStage = master.Stages.Get(cluster.StageCommit)
 	}
 	o.service.reports = append(o.service.reports, sample)
+
+	if master := snapshot.State.Data.Master(); master != nil && o.requestedAt.IsZero() {
+		o.unlistings += len(slices.DeleteFunc(o.listed, master.Lists))
+		o.listed = slices.Clone(master.Spec.SynchronousStandbys)
+	}
 
 	for _, entry := range snapshot.State.History() {
 		if entry.Time.Before(o.began) {
@@ -289,10 +296,10 @@ func (o *observer) summary() string {
 		}
 	}
 	slices.Sort(reported)
-	return fmt.Sprintf("%s to %s: %d commits, at most %s apart; status reported: %s",
+	return fmt.Sprintf("%s to %s: %d commits, at most %s apart; %d changes of the list; status reported: %s",
 		clock(o.began), clock(time.Now()), len(o.service.commits),
 		o.service.longestGap(o.began, o.service.lastCommitBefore(time.Now())).Round(100*time.Millisecond),
-		strings.Join(slices.Compact(reported), " "))
+		o.unlistings, strings.Join(slices.Compact(reported), " "))
 }
 
 func clock(t time.Time) string { return t.UTC().Format("15:04:05.0") }

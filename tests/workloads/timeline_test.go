@@ -76,7 +76,9 @@ func (l timeline) findings() (found []finding) {
 			add(unreportedOutage, r, fmt.Sprintf("no commit since %s: %s The commit stage is %+v",
 				clock(lastCommit), r.Summary, r.commitStage))
 		}
-		if advice := harmfulAdviceIn(r.Status); advice != "" {
+		// After failInterval without a commit, the operator is offered the choice of another master.
+		mayOfferFailover := r.Outage == cluster.OutageCommitsFail && r.commitStage.Idle >= 20*time.Second
+		if advice := harmfulAdviceIn(r.Status); advice != "" && !mayOfferFailover {
 			add(harmfulAdvice, r, advice)
 		}
 	}

@@ -29,10 +29,11 @@ func (e Evidence) Override(stages cluster.Stages, now mono.Time) cluster.Stages 
 // queuedStage returns the commit stage for CommitsQueued. stage is the inferred one, and may be zero.
 func (e Evidence) queuedStage(stage cluster.Stage, now mono.Time) cluster.Stage {
 	stage.Kind = cluster.StageCommit
-	if e.LacksCPU {
-		stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForCPU)
-	}
 	stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
+	// A process that gets no processor time keeps the WAL's locks, and those who wait for them seem to wait for the disk.
+	if e.LacksCPU && stage.Cause == cluster.WaitsForDisk {
+		stage.Cause = cluster.WaitsForCPU
+	}
 	if e.AwaitsStandby {
 		stage.Cause = cluster.WaitsForStandby
 	}

@@ -203,3 +203,11 @@ func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, te
 	}
 	return t.evidence(in), tests
 }
+
+func TestLackOfProcessorTimeIsNotBlamedOnTheDisk(t *testing.T) {
+	evidence, _ := track([]symptom{lwLock, lacksCPU}, false, errHangs)
+	inferred := cluster.Stages{{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk}}
+	if got := evidence.Override(inferred, 0).Get(cluster.StageCommit).Cause; got != cluster.WaitsForCPU {
+		t.Errorf("got cause %q, want %q", got, cluster.WaitsForCPU)
+	}
+}

@@ -35,9 +35,9 @@ type stageHistory struct {
 	cause     cluster.StallCause // in the last reading
 	stalledAt mono.Time          // when it was last seen stalled; zero if never
 
-	// busySince is when the stage got work, and busyFrom its position at that time.
-	busySince mono.Time
-	busyFrom  uint64
+	// busySince is when the stage got work. busyFrom is its position at that time, and firstBacklog its backlog.
+	busySince              mono.Time
+	busyFrom, firstBacklog uint64
 }
 
 // Observe returns the tracker after a sample that was taken at now, and the stages to publish.
@@ -79,6 +79,7 @@ func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, clust
 	if wasIdle || r.position < h.meter.Position() {
 		h.busySince = now
 		h.busyFrom = r.position
+		h.firstBacklog = r.stage.Backlog
 	}
 
 	waitsOnPurpose := r.stage.Cause == cluster.ReplayDelayed // the operator has configured that, so it is never a stall
@@ -95,6 +96,10 @@ func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, clust
 		stage.Idle = max(stage.Idle, h.meter.Quiet())
 		if elapsed := now.Sub(h.busySince); elapsed >= time.Second {
 			stage.Rate = uint64(float64(r.position-h.busyFrom) / elapsed.Seconds())
+			if stage.Kind == cluster.StageFlush {
+				arrived := wal.Lag(wal.LSN(h.busyFrom+h.firstBacklog), wal.LSN(r.position+stage.Backlog))
+				stage.Inflow = uint64(float64(arrived) / elapsed.Seconds())
+			}
 		}
 	}
 

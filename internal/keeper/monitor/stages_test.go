@@ -226,3 +226,14 @@ func TestRateIsMeasuredWhileThereIsWork(t *testing.T) {
 		t.Errorf("got %+v, want 100 bytes per second and a backlog of 4000", got)
 	}
 }
+
+func TestFlushStageHasTheRatesOfBothEnds(t *testing.T) {
+	got := run(10, func(second int) sample {
+		s := primary(wal.LSN(500 + 100*second))
+		s.Position += wal.LSN(300 * second)
+		return s
+	}).Flush("a")
+	if got.Rate != 100 || got.Inflow != 300 {
+		t.Errorf("got %+v, want a rate of 100 and an inflow of 300", got)
+	}
+}

@@ -52,7 +52,7 @@ var faults = []term{
 	{"drop-master-port", "the master's port is blocked"},
 	{"bulk-kill-master", "the master is killed with its manager during a bulk load"},
 	{"boundary-kill-master", "the master is killed with its manager inside a WAL record, after a bulk load"},
-	{"lagging-switchover", "switchover while the spare standby lags by 80 MB"},
+	{"lagging-switchover", "switchover while the potential standby lags by 80 MB"},
 }
 
 // systems is the same for -system.
