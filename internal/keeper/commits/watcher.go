@@ -177,7 +177,6 @@ func (w *Watcher) input(t *tracker) input {
 		walSaturated:   w.opts.WALSaturated(),
 
 		overloadTimeout:     settings.OverloadTimeout(),
-		hangTimeout:         settings.HangTimeout(),
 		standbyAwaitedSince: w.lock.Get().standbyAwaitedSince(now),
 	}
 	if !in.hasCurrentSample() || t.test.phase != noTest {

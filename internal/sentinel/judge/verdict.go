@@ -177,7 +177,12 @@ func (j *Judge) triggerTable() []trigger {
 			delay:   j.Settings.EffectiveSilenceTimeout(),
 			outage:  noCommits,
 		},
-		j.stallTrigger(),
+		{
+			cause:   CommitsStalled,
+			symptom: j.masterCommitsStalled(),
+			delay:   j.Settings.CommitsStalledDelay(),
+			outage:  noCommits,
+		},
 		{
 			// No standby would get the master's last WAL, so a switchover is impossible.
 			cause:   UnreachableByAll,
