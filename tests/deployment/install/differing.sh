@@ -43,8 +43,8 @@ check_differing_installation() {
 	control <<<"sed -i '/10.77.0.13/r /dev/stdin' ~/cluster/inventory.yml <<<'$(block "$manual" servesReplicaPort | rename)'"
 	add_monitoring_and_pgbouncer
 	extend_inventory "$(block "$manual" stolon_virtual_address:)"
-	extend_inventory "$(block $backups /mnt/backup)"
-	extend_inventory "$(block $backups backup-standby:)"
+	extend_inventory "$(block "$backups" /mnt/backup)"
+	extend_inventory "$(block "$backups" backup-standby:)"
 	playbook_stops "without a prefix length" -e stolon_virtual_address=10.77.0.100/24
 	playbook_stops "is in no network that has" -e stolon_virtual_address=10.78.0.100
 
