@@ -226,7 +226,8 @@ stolon_standby_limit: >-
   {{ {'maxStandbysPerSender': stolon_spec.maxStandbysPerSender | default(stolon_database_hosts | length - 1)}
      if stolon_database_hosts | length > 4 or 'maxStandbysPerSender' in stolon_spec else {} }}
 # A machine's own stolon_keeper must be in the specification before its keeper starts.
-stolon_special_hosts: "{{ stolon_database_hosts | map('extract', hostvars) | selectattr('stolon_keeper', 'defined') | map(attribute='inventory_hostname') | list }}"
+stolon_special_hosts: >-
+  {{ stolon_database_hosts | map('extract', hostvars) | selectattr('stolon_keeper', 'defined') | map(attribute='inventory_hostname') | list }}
 stolon_keeper_sections: >-
   {{ dict(stolon_special_hosts | map('extract', stolon_uids) | zip(stolon_special_hosts | map('extract', hostvars, 'stolon_keeper'))) }}
 stolon_machines_spec: "{{ stolon_standby_limit | combine({'keepers': stolon_keeper_sections} if stolon_special_hosts else {}) }}"
