@@ -21,6 +21,8 @@ type Service struct {
 	Commits CommitState
 	// WaitsFor is what commits wait for if they wait or stall, or "" if that is unknown.
 	WaitsFor StallCause
+	// Hangs reports that nothing explains a CommitsStall; see Stage.Hangs.
+	Hangs bool
 
 	// Disk is the state of a disk without which the instance can't work, and that can't be written; "" if there is none.
 	// A full disk counts only if it holds the data or the WAL, and write transactions or logins already fail
@@ -113,6 +115,7 @@ func Assess(info KeeperInfo, db *DB) Service {
 	s.Cause, s.Detail = causeOf(report)
 	s.Crashed = report.RecoveringFromCrash
 	s.Commits, s.WaitsFor = commitsOf(report, db, s.Disk)
+	s.Hangs = report.Stages.Get(StageCommit).Hangs
 	s.SlowWALDisk = slowWALDisk(report, info.Checkup)
 	return s
 }

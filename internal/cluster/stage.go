@@ -33,6 +33,11 @@ func (k StageKind) StallTimeout() time.Duration {
 	return 5 * time.Second
 }
 
+// EarlyStallTimeout replaces the StallTimeout of a StageFlush while commits wait for that standby, and another standby,
+// which has had no such delay for SteadyAfter, has flushed what it lacks. Neither the primary nor its load is the cause
+// then, and the commits gain by waiting for the other one.
+const EarlyStallTimeout = 400 * time.Millisecond
+
 // SteadyAfter is how long a stage is Resumed after a stall.
 const SteadyAfter = 10 * time.Second
 
@@ -94,6 +99,9 @@ type Stage struct {
 	// events, and never causes a failover. CommitsStalled reports that the keeper's test commit has confirmed it, which
 	// can cause one (protocol.md F5).
 	CommitsStalled bool `json:"tested,omitempty"`
+	// Hangs is set only with CommitsStalled. It reports that nothing has explained the wait for nearly
+	// Settings.HangTimeout: no standby, no I/O, and no lack of processor time.
+	Hangs bool `json:"hangs,omitempty"`
 }
 
 // Stages lists the stages of an instance that have work or are not Steady.
@@ -121,9 +129,21 @@ func (s Stages) States() Stages {
 	var states Stages
 	for _, stage := range s {
 		if stage.State != Steady {
-			state := Stage{Kind: stage.Kind, DB: stage.DB, State: stage.State, CommitsStalled: stage.CommitsStalled}
-			states = append(states, state)
+			states = append(states, Stage{
+				Kind: stage.Kind, DB: stage.DB, State: stage.State, CommitsStalled: stage.CommitsStalled, Hangs: stage.Hangs,
+			})
 		}
 	}
 	return states
+}
+
+// GetsNoConfirmations reports whether a primary has no WAL sender for the standby, or one that has stalled.
+func (s *PostgresState) GetsNoConfirmations(dbUID string) bool {
+	return s.LacksSenderFor(dbUID) || s.Stages.Flush(dbUID).State == Stalled
+}
+
+// MissesListedStandby reports whether the master gets no confirmations from a standby that has been in sync, and for
+// which its commits wait. s is the master's report, and may be nil.
+func (s *PostgresState) MissesListedStandby(master *DB) bool {
+	return s != nil && slices.ContainsFunc(master.Status.SynchronousStandbys, s.GetsNoConfirmations)
 }

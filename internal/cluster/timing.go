@@ -138,6 +138,15 @@ func (s Settings) CommitsStalledDelay() time.Duration {
 	return max(s.FailInterval.Duration-TestCommitTimeout, s.FailInterval.Duration/2)
 }
 
+// HangTimeout returns how long after its beginning a hang that nothing explains causes a failover, with fastFailover
+// and synchronous replication. The master's keeper reports it HangConfirmation earlier.
+func (s Settings) HangTimeout() time.Duration {
+	return max(s.FailInterval.Duration/3, TestCommitTimeout, s.EffectiveSilenceTimeout())
+}
+
+// HangConfirmation is how long the sentinel waits after that report, so that the keeper can withdraw it.
+const HangConfirmation = time.Second
+
 // OverloadTimeout is how long a master may make no progress while its disk may only be saturated, or while it lacks
 // processor time. It is five minutes, unless failInterval is below its default (protocol.md F5).
 func (s Settings) OverloadTimeout() time.Duration {

@@ -257,6 +257,10 @@ func hangAndFill(s *site) {
 		err := s.Proxies[0].SQL().Connect(200 * time.Millisecond)
 		return fmt.Sprint(err), err != nil && strings.Contains(err.Error(), "too many clients")
 	})
+	if s.Data().Cluster.Spec.Settings().Synchronous() {
+		return // the failover follows the keeper's report within seconds
+	}
+
 	s.awaitMasterReport("the master is full, and its test commit hangs", func(r *cluster.PostgresState) bool {
 		return r.Login.Failure == cluster.LoginFull && testCommitHangs(r)
 	})

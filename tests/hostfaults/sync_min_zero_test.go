@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/sentinel/judge"
 	"stolon/tests/lib/harness"
 	"stolon/tests/lib/network"
@@ -131,6 +132,37 @@ func TestStandbysAreNotDroppedForAHungMaster(t *testing.T) {
 			s.writer.WantAll(t, s.Proxies[0].SQL())
 		})
 	}
+}
+
+// protocol.md F3, S8
+func TestStandbyWhoseLinkKeepsFailingIsListedLater(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 2, minZero(harness.Parameters(nil)))
+	uid := s.DB(s.standby).UID
+	isUnlisted := func(cd *cluster.ClusterData) bool { return !cd.Master().Lists(uid) }
+	failLink := func() time.Time {
+		at := time.Now()
+		s.partition(s.master.UID, s.standby.UID)
+		s.AwaitData(waitTimeout, "the standby is not listed", isUnlisted)
+		s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+		t.Logf("%s without a commit", s.writer.Gap(at).Round(time.Millisecond))
+		s.net.Heal()
+		return at
+	}
+
+	failLink()
+	s.AwaitSynchronous(waitTimeout)
+	failLink()
+	s.awaitMasterReport("the standby has confirmed WAL for 10 s", func(r *cluster.PostgresState) bool {
+		return !r.LacksSenderFor(uid) && r.Stages.Flush(uid).State == cluster.Steady
+	})
+	if !isUnlisted(s.Data()) {
+		t.Fatal("the standby is listed again at once")
+	}
+
+	s.wantNoPause(failLink())
+	s.AwaitSynchronous(2 * waitTimeout)
+	s.wantSuccessorWithAllCommits()
 }
 
 func TestStatusSaysThatABulkJobOutrunsTheStandby(t *testing.T) {

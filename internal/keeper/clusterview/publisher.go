@@ -104,7 +104,7 @@ func (p *Publisher) Run(ctx context.Context) {
 	for p.opts.StatusChanged.Wait(ctx, delay, nil) {
 		view, now := p.opts.Cluster.View(), p.log.Clock()
 		info, sampledAt := p.opts.Info()
-		interval := view.Settings().SleepInterval.Duration
+		interval := heartbeatInterval(view, info)
 		if !sentAt.IsZero() {
 			// A shortened interval applies at once, because the sentinels detect failures by it.
 			dueAt = min(dueAt, sentAt.Add(interval))
@@ -172,7 +172,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	state := *info.PostgresState
 	state.OlderWalFile = ""
 	state.Delays = nil
-	state.Latencies = nil
+	state.Latencies = outpacedStandbys(state)
 	if len(state.SynchronousStandbys) > 0 { // otherwise the master has no successor until a standby has caught up
 		state.Behind = nil
 	}
@@ -184,6 +184,41 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	}
 	info.PostgresState = &state
 	return info
+}
+
+// outpacedStandbys returns the synchronous standbys that are much slower than another standby, without their latencies.
+func outpacedStandbys(state cluster.PostgresState) map[string]cluster.Latency {
+	outpaced := map[string]cluster.Latency{}
+	for _, uid := range state.SynchronousStandbys {
+		for _, other := range state.Latencies {
+			if state.Latencies[uid].IsMuchSlowerThan(other) {
+				outpaced[uid] = cluster.Latency{}
+			}
+		}
+	}
+	return outpaced
+}
+
+// heartbeatInterval returns the time from a heartbeat with that info to the next.
+//
+// Commits continue without the last standby only when a heartbeat has shown that it has been silent for silenceTimeout
+// (protocol.md F3). They wait until then, so that heartbeat must not be late.
+func heartbeatInterval(view View, info cluster.KeeperInfo) time.Duration {
+	const urgentInterval, margin = 250 * time.Millisecond, 2 * time.Second
+	settings, master := view.Settings(), view.MasterDB()
+	usual := settings.SleepInterval.Duration
+	if master == nil || settings.MinSynchronousStandbys > 0 {
+		return usual
+	}
+
+	report := info.ReportAbout(master)
+	if !report.MissesListedStandby(master) {
+		return usual
+	}
+	if report.Stages.Get(cluster.StageCommit).Idle > settings.EffectiveSilenceTimeout()+margin {
+		return usual // something else keeps the standby listed, such as a pause
+	}
+	return min(urgentInterval, usual)
 }
 
 // Publish writes the info on condition that the view's cluster data is current. Otherwise it updates the view and tries

@@ -33,6 +33,8 @@ type Evidence struct {
 	// AwaitsStandby reports that the test commit which hangs has waited for a standby, or that commits are queued for a
 	// standby while there is no sample.
 	AwaitsStandby bool
+	// Hangs is cluster.Stage.Hangs.
+	Hangs bool
 	// LacksCPU reports that the server is short of processor time. It is set only for CommitsQueued.
 	LacksCPU bool
 	// Overdue reports that the commits have waited for failInterval. It is set only for CommitsQueued. The wait still
@@ -103,7 +105,9 @@ func (t *tracker) evidence(in input) Evidence {
 		e.AwaitsStandby = true
 		return e
 	case testHangs:
-		return Evidence{Commits: CommitsStalled, Since: t.doubtSince, AwaitsStandby: t.test.phase == testAwaitsStandby}
+		e := Evidence{Commits: CommitsStalled, Since: t.doubtSince, AwaitsStandby: t.test.phase == testAwaitsStandby}
+		e.Hangs = !e.AwaitsStandby && t.work.hasCeased(in)
+		return e
 	case testIsQueued:
 		return t.queuedSince(in, max(t.test.began, t.doubtSince))
 	case standbyIsSlow:

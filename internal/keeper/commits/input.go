@@ -11,12 +11,16 @@ import (
 // maxSampleAge is the age at which a sample is no longer current. It exceeds the longest interval between two samples.
 const maxSampleAge = 4 * time.Second
 
+// overdueSampleAge is the age at which the next sample of a synchronous primary is overdue. It has two in a second.
+const overdueSampleAge = 2 * time.Second
+
 // input is what the keeper knows at one moment.
 type input struct {
 	now             mono.Time
 	instance        postgresql.Observation
 	failInterval    time.Duration
 	overloadTimeout time.Duration
+	hangTimeout     time.Duration
 	// routed reports that clients are routed to the instance, and that no switchover stops it.
 	routed bool
 	// storeLost reports that the keeper's heartbeats don't reach the store.
@@ -35,6 +39,11 @@ type input struct {
 func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSampleAge }
 
 func (in input) hasCurrentSample() bool { return in.instance.Queried && !in.sampleIsLate() }
+
+// awaitsSample reports whether there is no current sample, or the next one is overdue.
+func (in input) awaitsSample() bool {
+	return !in.hasCurrentSample() || (in.instance.SyncNames != "" && in.now.Sub(in.instance.At) >= overdueSampleAge)
+}
 
 // samplesTimeOut reports whether the last sample has timed out, or the next one is taking too long.
 func (in input) samplesTimeOut() bool {

@@ -50,6 +50,7 @@ func (e Evidence) stalledStage(stage cluster.Stage, now mono.Time) cluster.Stage
 	stage.Kind = cluster.StageCommit
 	stage.State = cluster.Stalled
 	stage.CommitsStalled = true
+	stage.Hangs = e.Hangs
 	stage.Idle = now.Sub(e.Since)
 	stage.Error = e.Error
 

@@ -35,6 +35,7 @@ type tracker struct {
 	clients clients
 	test    test
 	queue   queue
+	work    work
 }
 
 // testPhase is how far a test commit has got. It only advances, until the test ends.
@@ -61,7 +62,7 @@ type test struct {
 }
 
 func newTracker(first postgresql.Observation) *tracker {
-	return &tracker{clients: newClients(first), queue: newQueue(first)}
+	return &tracker{clients: newClients(first), queue: newQueue(first), work: work{seenAt: first.At}}
 }
 
 // observe updates the tracker. The instance's observation may be the same as in the previous call.
@@ -85,6 +86,7 @@ func (t *tracker) observe(in input) {
 	} else {
 		t.doubtSince = 0
 	}
+	t.work.observe(in, !t.doubtSince.IsZero(), t.queue.advancedAt)
 
 	// A doubt that no test may resolve makes the earlier result obsolete.
 	if t.test.phase == noTest && t.doubtHasLasted(in) && !t.mayTest(in) {
@@ -101,7 +103,7 @@ func (t *tracker) setResult(commits CommitState) {
 // isInDoubt reports whether something suggests that a commit might not complete. A healthy idle primary shows nothing
 // of the kind. Neither does one that has no free connection, or whose clients wait for each other's locks.
 func (t *tracker) isInDoubt(in input) bool {
-	if t.commits == CommitsStalled || !in.hasCurrentSample() {
+	if t.commits == CommitsStalled || in.awaitsSample() {
 		return true
 	}
 
@@ -118,13 +120,13 @@ func (t *tracker) isInDoubt(in input) bool {
 	return in.storeLost && isSynchronous && !t.test.doneWithoutStore
 }
 
-// doubtHasLasted reports whether the samples have shown a doubt for doubtDelay. The lack of a current sample needs no
-// such delay.
+// doubtHasLasted reports whether the samples have shown a doubt for doubtDelay. A sample that is late needs no such
+// delay.
 func (t *tracker) doubtHasLasted(in input) bool {
 	if t.doubtSince.IsZero() {
 		return false
 	}
-	return !in.hasCurrentSample() || in.instance.At.Sub(t.doubtSince) >= doubtDelay
+	return in.awaitsSample() || in.instance.At.Sub(t.doubtSince) >= doubtDelay
 }
 
 // mayTest reports whether a test commit would prove something, and do no harm.

@@ -123,6 +123,56 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 	}
 }
 
+func TestOnlyAStallWithoutAnySignOfWorkHangs(t *testing.T) {
+	lately := func(s symptom) symptom {
+		return func(in *input) {
+			in.processes = postgresql.Activity{}
+			if in.now.Sub(0) == 16*time.Second {
+				s(in)
+			}
+		}
+	}
+	for name, tt := range map[string]struct {
+		symptom symptom
+		want    bool
+	}{
+		"a lock hangs":                 {lwLock, true},
+		"the samples hang too":         {func(in *input) { in.instance.At = 1 }, true},
+		"silenceTimeout is long":       {func(in *input) { in.hangTimeout = time.Minute }, false},
+		"the test waits for a standby": {awaitsStandby, false},
+		"a process waits for a disk":   {lately(inKernel), false},
+		"or for a processor":           {lately(lacksCPU), false},
+		"a little WAL is written":      {lately(flushes), true},
+		"much WAL is written":          {lately(func(in *input) { in.instance.Position += minWorkWAL }), false},
+		"the disk is saturated":        {saturated, false},
+	} {
+		got, _ := track([]symptom{lwLock, tt.symptom}, false, errHangs)
+		if got.Commits != CommitsStalled || got.Hangs != tt.want {
+			t.Errorf("%s: got %+v, want a stall with Hangs %t", name, got, tt.want)
+		}
+	}
+}
+
+func TestPauseOfTheMachineIsNoHang(t *testing.T) {
+	var w work
+	in := input{hangTimeout: 7 * time.Second}
+	for _, second := range []time.Duration{1, 2, 30} {
+		in.now = mono.Time(0).Add(second * time.Second)
+		w.observe(in, true, 1)
+	}
+	if w.hasCeased(in) {
+		t.Error("the time in which the keeper didn't run counts as a hang")
+	}
+}
+
+func TestLackOfProcessorTimeIsNotBlamedOnTheDisk(t *testing.T) {
+	evidence, _ := track([]symptom{lwLock, lacksCPU}, false, errHangs)
+	inferred := cluster.Stages{{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk}}
+	if got := evidence.Override(inferred, 0).Get(cluster.StageCommit).Cause; got != cluster.WaitsForCPU {
+		t.Errorf("got cause %q, want %q", got, cluster.WaitsForCPU)
+	}
+}
+
 // A test commit needs few of the locks that a sample and a client need, so it can't replace a sample.
 func TestOnlyCommitsOfClientsReplaceASample(t *testing.T) {
 	for _, clientsCommit := range []bool{false, true} {
@@ -178,6 +228,7 @@ func TestStallKeepsItsCauseWhenTheStandbyReturns(t *testing.T) {
 // track gives a tracker one sample a second, and returns its evidence after 20 s and the number of its tests.
 func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, tests int) {
 	in := input{routed: true, failInterval: 20 * time.Second, overloadTimeout: 5 * time.Minute}
+	in.hangTimeout = 7 * time.Second
 	in.instance.Queried = true
 	in.instance.SyncNames = "a"
 	in.instance.Confirmed = 1
@@ -202,12 +253,4 @@ func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, te
 		}
 	}
 	return t.evidence(in), tests
-}
-
-func TestLackOfProcessorTimeIsNotBlamedOnTheDisk(t *testing.T) {
-	evidence, _ := track([]symptom{lwLock, lacksCPU}, false, errHangs)
-	inferred := cluster.Stages{{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk}}
-	if got := evidence.Override(inferred, 0).Get(cluster.StageCommit).Cause; got != cluster.WaitsForCPU {
-		t.Errorf("got cause %q, want %q", got, cluster.WaitsForCPU)
-	}
 }

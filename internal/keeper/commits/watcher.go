@@ -177,6 +177,7 @@ func (w *Watcher) input(t *tracker) input {
 		walSaturated:   w.opts.WALSaturated(),
 
 		overloadTimeout:     settings.OverloadTimeout(),
+		hangTimeout:         settings.HangTimeout(),
 		standbyAwaitedSince: w.lock.Get().standbyAwaitedSince(now),
 	}
 	if !in.hasCurrentSample() || t.test.phase != noTest {

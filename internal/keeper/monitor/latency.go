@@ -15,6 +15,8 @@ import (
 const (
 	// latencyRounds is the number of rounds that a cluster.Latency summarizes.
 	latencyRounds = 20
+	// recentRounds is the number of completed rounds that cluster.Latency.Recent summarizes.
+	recentRounds = 4
 	// latencyExpiry is how long measurements are kept while there is no WAL to confirm.
 	latencyExpiry = 10 * time.Second
 	// followUpDelay is the time from the start of a round to its second sample. Each further sample doubles that time.
@@ -124,7 +126,7 @@ func (t *latencyTracker) observe(o postgresql.Observation) map[string]cluster.La
 		if o.At.Sub(s.removal.at) >= replacementCooldown || t.isFasterSince(s.removal) {
 			s.removal = removal{}
 		}
-		if len(s.rounds) == latencyRounds {
+		if len(s.rounds) > recentRounds {
 			latencies[uid] = s.summary()
 		}
 	}
@@ -198,7 +200,7 @@ func (s *standbyLatency) beginRound(o postgresql.Observation, confirmed wal.LSN,
 
 // observeListing updates s.listing, and records the removal of a slow standby from the list.
 func (s *standbyLatency) observeListing(isListed bool, now mono.Time) {
-	latency := mean(s.rounds)
+	latency := max(mean(s.rounds), s.recent())
 	switch {
 	case isListed:
 		s.listing = listed
@@ -215,16 +217,30 @@ func (s *standbyLatency) observeListing(isListed bool, now mono.Time) {
 // raise it.
 func (s *standbyLatency) summary() cluster.Latency {
 	overall := mean(s.rounds)
-	lasting := overall
-	for quarter := range slices.Chunk(s.rounds, latencyRounds/4) {
-		lasting = min(lasting, mean(quarter))
+	var lasting time.Duration
+	if len(s.rounds) == latencyRounds {
+		lasting = overall
+		for quarter := range slices.Chunk(s.rounds, latencyRounds/4) {
+			lasting = min(lasting, mean(quarter))
+		}
 	}
 	return cluster.Latency{
-		Mean:     max(overall, s.removal.mean),
+		Mean:     max(overall, s.recent(), s.removal.mean),
 		Lasting:  lasting,
+		Recent:   s.recent(),
 		Best:     s.best,
 		Replaced: s.listing == replaced,
 	}
+}
+
+// recent returns cluster.Latency.Recent, or 0 if there are too few rounds. It leaves out the latest round, whose result
+// may still grow.
+func (s *standbyLatency) recent() time.Duration {
+	latest := len(s.rounds) - 1
+	if latest < recentRounds {
+		return 0
+	}
+	return slices.Min(s.rounds[latest-recentRounds : latest])
 }
 
 // mean returns 0 for no durations.

@@ -61,6 +61,7 @@ func (l *latencyRun) run(d time.Duration, a, b standbyModel) (slower bool) {
 }
 
 func TestOnlyALastingAndLargeDifferenceMakesAStandbySlower(t *testing.T) {
+	const ms = time.Millisecond
 	for _, tt := range []struct {
 		name  string
 		lasts time.Duration
@@ -69,13 +70,15 @@ func TestOnlyALastingAndLargeDifferenceMakesAStandbySlower(t *testing.T) {
 	}{
 		{"bursts that flush_lag doesn't show", 10 * time.Second, inBursts, prompt, true},
 		{"a slow disk or link", 11 * time.Second, behindBy(15 * time.Millisecond), prompt, true},
-		{"a short delay", 4 * time.Second, behindBy(300 * time.Millisecond), prompt, false},
+		{"ten times slower", 3 * time.Second, behindBy(10 * time.Millisecond), prompt, true},
+		{"five times slower for a while", 4 * time.Second, behindBy(25 * ms), behindBy(5 * ms), false},
+		{"a short delay", 1500 * time.Millisecond, behindBy(300 * time.Millisecond), prompt, false},
 		{"a small delay", time.Minute, behindBy(8 * time.Millisecond), prompt, false},
 		{"both work in bursts", time.Minute, inBursts, inBursts, false},
 		{"both lag in a bulk load", time.Minute, behindBy(3 * time.Second), behindBy(time.Second), false},
 	} {
 		l := newLatencyRun()
-		l.run(time.Minute, prompt, prompt)
+		l.run(time.Minute, tt.b, tt.b)
 		if got := l.run(tt.lasts, tt.a, tt.b) || l.run(time.Minute, prompt, prompt); got != tt.want {
 			t.Errorf("%s: got %t, want %t", tt.name, got, tt.want)
 		}

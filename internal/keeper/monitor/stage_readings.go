@@ -20,7 +20,10 @@ type stageReading struct {
 	senderPID int           // of a StageFlush
 	busy      bool          // the stage has work
 	position  uint64        // in bytes; it changes when the stage advances
+	isAwaited bool          // the stage is the StageFlush of a synchronous standby, and a commit is waiting
 }
+
+func (r stageReading) id() stageID { return stageID{kind: r.stage.Kind, senderPID: r.senderPID} }
 
 // stageReadings returns the stages that the instance has in its role, in the order in which WAL passes them.
 func stageReadings(s *postgresql.Sample, commitWait time.Duration) []stageReading {
@@ -122,7 +125,13 @@ func flushStage(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRo
 	if row.AwaitsLWLock {
 		stage.Cause = cluster.WaitsForLock
 	}
-	return stageReading{stage: stage, senderPID: row.PID, busy: row.Flush < s.Position, position: uint64(row.Flush)}
+	return stageReading{
+		stage:     stage,
+		senderPID: row.PID,
+		busy:      row.Flush < s.Position,
+		position:  uint64(row.Flush),
+		isAwaited: row.SyncState == "sync" && s.CommitWait > 0,
+	}
 }
 
 // receiveStage is busy while the standby should be streaming and isn't, or waits for restore_command. The backlog of

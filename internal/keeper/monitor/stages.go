@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"slices"
 	"time"
 
 	"stolon/internal/cluster"
@@ -14,8 +15,9 @@ import (
 // advanced, and what it waits for. stageReadings defines work and progress for each stage. The zero value has seen no
 // sample.
 type stageTracker struct {
-	at      mono.Time // of the last sample
-	history map[stageID]stageHistory
+	at       mono.Time // of the last sample
+	position wal.LSN   // in the last sample
+	history  map[stageID]stageHistory
 	// commitWait is how long the oldest commit had waited for a standby, as far as the samples prove that.
 	commitWait time.Duration
 	// awaited is the primary's position in the last sample if a commit was waiting for a standby then, and otherwise 0.
@@ -34,6 +36,7 @@ type stageHistory struct {
 	busy      bool               // in the last reading
 	cause     cluster.StallCause // in the last reading
 	stalledAt mono.Time          // when it was last seen stalled; zero if never
+	delayedAt mono.Time          // when it was last seen without progress for cluster.EarlyStallTimeout; zero if never
 
 	// busySince is when the stage got work. busyFrom is its position at that time, and firstBacklog its backlog.
 	busySince              mono.Time
@@ -42,7 +45,7 @@ type stageHistory struct {
 
 // Observe returns the tracker after a sample that was taken at now, and the stages to publish.
 func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker, cluster.Stages) {
-	next := stageTracker{at: now, history: map[stageID]stageHistory{}}
+	next := stageTracker{at: now, position: s.Position, history: map[stageID]stageHistory{}}
 	if s.CommitWait > 0 {
 		next.awaited = s.Position
 	}
@@ -53,16 +56,33 @@ func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker
 	}
 
 	var stages cluster.Stages
-	for _, r := range stageReadings(s, next.commitWait) {
-		id := stageID{kind: r.stage.Kind, senderPID: r.senderPID}
-		h, stage := t.history[id].update(r, now)
-		next.history[id] = h
+	readings := stageReadings(s, next.commitWait)
+	for _, r := range readings {
+		timeout := r.stage.Kind.StallTimeout()
+		if r.isAwaited && t.isOvertaken(r, readings, now) {
+			timeout = cluster.EarlyStallTimeout
+		}
+		h, stage := t.history[r.id()].update(r, now, timeout)
+		next.history[r.id()] = h
 		if r.busy || stage.State != cluster.Steady {
 			stages = append(stages, stage)
 		}
 	}
 	return next, stages
 }
+
+// isOvertaken reports whether another standby is ahead of the one in r, and keeps up. If a saturated disk or link
+// delays all of them in turn, none does.
+func (t stageTracker) isOvertaken(r stageReading, readings []stageReading, now mono.Time) bool {
+	return slices.ContainsFunc(readings, func(other stageReading) bool {
+		isAhead := other.position > r.position && other.position >= uint64(t.position)
+		wasDelayed := isRecent(t.history[other.id()].delayedAt, now)
+		return other.stage.Kind == cluster.StageFlush && isAhead && !wasDelayed
+	})
+}
+
+// isRecent reports whether an event is less than cluster.SteadyAfter ago. A zero time means that there was none.
+func isRecent(at, now mono.Time) bool { return !at.IsZero() && now.Sub(at) < cluster.SteadyAfter }
 
 // commitMayStillWait reports whether a commit that waited in the last sample can be among those that wait in s. It
 // can't if the synchronous standbys have replayed all WAL of that time.
@@ -74,7 +94,7 @@ func (t stageTracker) commitMayStillWait(s *postgresql.Sample) bool {
 
 // update returns the history after a reading, and the measurement. Time counts from the first sample that
 // shows work, because the work may have arrived just before that sample.
-func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, cluster.Stage) {
+func (h stageHistory) update(r stageReading, now mono.Time, timeout time.Duration) (stageHistory, cluster.Stage) {
 	wasIdle := !h.busy
 	if wasIdle || r.position < h.meter.Position() {
 		h.busySince = now
@@ -102,12 +122,17 @@ func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, clust
 			}
 		}
 	}
+	if stage.Idle >= cluster.EarlyStallTimeout {
+		h.delayedAt = now
+	}
 
+	// A stall that was recognized early lasts until the standby advances, although the commits may stop waiting for it.
+	staysStalled := stage.Kind == cluster.StageFlush && !h.stalledAt.IsZero() && now.Sub(h.stalledAt) < stage.Idle
 	switch {
-	case stage.Idle >= stage.Kind.StallTimeout():
+	case stage.Idle >= timeout, staysStalled:
 		stage.State = cluster.Stalled
 		h.stalledAt = now
-	case !h.stalledAt.IsZero() && now.Sub(h.stalledAt) < cluster.SteadyAfter:
+	case isRecent(h.stalledAt, now):
 		stage.State = cluster.Resumed
 	}
 	return h, stage

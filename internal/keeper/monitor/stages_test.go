@@ -64,6 +64,60 @@ func TestStandbyStallsOnlyWithABacklogThatDoesNotMove(t *testing.T) {
 	}
 }
 
+func TestAwaitedStandbyStallsEarlyOnlyIfAnotherKeepsUp(t *testing.T) {
+	// The synchronous standby a has lacked the primary's last WAL since second 20, and b has it.
+	overtaken := func(second int) sample {
+		s := primary(1000)
+		s.Standbys[0].SyncState = "sync"
+		s.Standbys = append(s.Standbys, postgresql.ReplicationRow{
+			ApplicationName: conf.ApplicationName("b"), Slot: conf.SlotName("b"), State: "streaming", Flush: 1000, PID: 2,
+		})
+		if second >= 20 {
+			s.Position, s.Standbys[1].Flush, s.CommitWait = 2000, 2000, time.Second
+		}
+		return s
+	}
+	bLags := func(from, to int) func(int, *sample) {
+		return func(second int, s *sample) {
+			if second >= from && second <= to {
+				s.Standbys[1].Flush = 900
+			}
+		}
+	}
+	for _, tt := range []struct {
+		name string
+		edit func(second int, s *sample)
+		want cluster.StageState
+	}{
+		{"b has the WAL", func(int, *sample) {}, cluster.Stalled},
+		{"b was delayed long ago", bLags(1, 2), cluster.Stalled},
+		{"b was delayed lately", bLags(14, 15), cluster.Steady},
+		{"b lacks the WAL too", bLags(20, 21), cluster.Steady},
+		{"no commit waits", func(_ int, s *sample) { s.CommitWait = 0 }, cluster.Steady},
+		{"a is not synchronous", func(_ int, s *sample) { s.Standbys[0].SyncState = "async" }, cluster.Steady},
+	} {
+		got := run(21, func(second int) sample {
+			s := overtaken(second)
+			tt.edit(second, &s)
+			return s
+		}).Flush("a")
+		if got.State != tt.want || got.Idle != time.Second {
+			t.Errorf("%s: got %+v, want the state %q after a second", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestFlushStageHasTheRatesOfBothEnds(t *testing.T) {
+	got := run(10, func(second int) sample {
+		s := primary(wal.LSN(500 + 100*second))
+		s.Position += wal.LSN(300 * second)
+		return s
+	}).Flush("a")
+	if got.Rate != 100 || got.Inflow != 300 {
+		t.Errorf("got %+v, want a rate of 100 and an inflow of 300", got)
+	}
+}
+
 func TestStalledStagesNameTheirCause(t *testing.T) {
 	const last = 60
 	streaming := map[string]string{"primary_conninfo": "host=m"}
@@ -224,16 +278,5 @@ func TestRateIsMeasuredWhileThereIsWork(t *testing.T) {
 	}).Get(cluster.StageReplay)
 	if got.Rate != 100 || got.Backlog != 4000 {
 		t.Errorf("got %+v, want 100 bytes per second and a backlog of 4000", got)
-	}
-}
-
-func TestFlushStageHasTheRatesOfBothEnds(t *testing.T) {
-	got := run(10, func(second int) sample {
-		s := primary(wal.LSN(500 + 100*second))
-		s.Position += wal.LSN(300 * second)
-		return s
-	}).Flush("a")
-	if got.Rate != 100 || got.Inflow != 300 {
-		t.Errorf("got %+v, want a rate of 100 and an inflow of 300", got)
 	}
 }

@@ -70,7 +70,7 @@ func Standbys(
 			Zone:           info.Zone,
 			Lag:            wal.Lag(replayed, end),
 			Replayed:       replayed,
-			GetsNewClients: info.PresumesStreaming(db) && db.Follows(master.UID) && !isLostBy(masterState, uid),
+			GetsNewClients: info.PresumesStreaming(db) && db.Follows(master.UID) && !masterState.GetsNoConfirmations(uid),
 			ServesPart:     severity == cluster.ServesPart,
 		}
 		if awaitsCheck(info) || severity == cluster.ServesNobody {
@@ -141,9 +141,4 @@ func stateOf(db *cluster.DB, keepers map[string]cluster.KeeperInfo) cluster.Post
 		return cluster.PostgresState{}
 	}
 	return *state
-}
-
-// isLostBy reports whether the master gets no confirmations from a standby, whose own report may be outdated.
-func isLostBy(master cluster.PostgresState, standby string) bool {
-	return master.LacksSenderFor(standby) || master.Stages.Flush(standby).State == cluster.Stalled
 }

@@ -12,8 +12,11 @@ import (
 // MaxCatchUpLag is the largest lag, in bytes, that a standby can make up in a moment.
 const MaxCatchUpLag = 16 << 20
 
-// dropMemory is for how long the last of a DB's Drops counts.
-const dropMemory = 2 * time.Hour
+// dropMemory is for how long the last of a DB's Drops counts, and silentDropMemory the last of its SilentDrops.
+const (
+	dropMemory       = 2 * time.Hour
+	silentDropMemory = 5 * time.Minute
+)
 
 // Observe adds a view of the store to the evidence. The view must have valid cluster data. linearizable is true for a
 // read of the store, and false for the copy of a watch, which may be stale.
@@ -202,6 +205,7 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 		obs.RecoveringFromCrash.update(service.Crashed, o.now)
 	}
 	obs.CommitsStalled.update(service.Commits == cluster.CommitsStall, o.now)
+	obs.Hangs.update(service.Hangs, o.now)
 	obs.DiskUnwritable.update(service.Disk != "", o.now)
 	if service.IsSampled() {
 		obs.Failing.update(false, o.now)
@@ -237,6 +241,7 @@ func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master
 
 	obs.NoReceiver.update(healthy && !report.Primary && !report.ReceiverUp, o.now)
 	obs.NoSender.update(master != nil && master.Healthy && master.LacksSenderFor(db.UID), o.now)
+	obs.Silent.update(master != nil && master.Healthy && master.GetsNoConfirmations(db.UID), o.now)
 
 	read := o.next.Keepers[db.Spec.KeeperUID].Info.MasterPosition
 	isOfMaster := read != nil && read.DB == o.view.Data.Cluster.Status.Master
@@ -252,11 +257,17 @@ func (o *observer) observeListing(obs *DBObservation, db *cluster.DB) {
 	if o.now.Sub(obs.Drops.Since) > dropMemory {
 		obs.Drops = Tracked[int]{}
 	}
+	if o.now.Sub(obs.SilentDrops.Since) > silentDropMemory {
+		obs.SilentDrops = Tracked[int]{}
+	}
 
 	isAnnounced := info.Draining || info.Stopping || info.Downtime != ""
 	yieldsToTarget := o.next.Switchover.Value.ID != ""
 	if obs.ListedBy == master.UID && !master.Lists(db.UID) && !isAnnounced && !yieldsToTarget {
 		obs.Drops.update(obs.Drops.Value+1, o.now)
+		if obs.Silent.Active {
+			obs.SilentDrops.update(obs.SilentDrops.Value+1, o.now)
+		}
 	}
 	obs.ListedBy = ""
 	if master.Lists(db.UID) {

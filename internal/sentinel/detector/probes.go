@@ -32,16 +32,16 @@ func (d *Detector) MasterInDoubt() bool {
 	return !d.Keeper(master.Spec.KeeperUID).IsLive() || !slices.ContainsFunc(regular, mayReach)
 }
 
-// DrainNeedsProbe reports whether a listed standby is about to stop, and may leave the list without a replacement once
-// a proxy has reached the master (protocol.md F3).
-func (d *Detector) DrainNeedsProbe() bool {
+// RemovalNeedsProbe reports whether a listed standby is silent or about to stop, and may leave the list without a
+// replacement once a proxy has reached the master (protocol.md F3).
+func (d *Detector) RemovalNeedsProbe() bool {
 	master := d.Data.Master()
 	if master == nil || d.Settings.MinSynchronousStandbys > 0 {
 		return false
 	}
-	return slices.ContainsFunc(master.Spec.SynchronousStandbys, func(uid string) bool {
-		return d.State.Keepers[d.Data.KeeperOf(uid)].Draining.Active
-	})
+	isDraining := func(uid string) bool { return d.State.Keepers[d.Data.KeeperOf(uid)].Draining.Active }
+	isSilent := d.State.Report(master).MissesListedStandby(master)
+	return isSilent || slices.ContainsFunc(master.Spec.SynchronousStandbys, isDraining)
 }
 
 // AwaitsProbe reports whether an enabled proxy could probe the DB, but has not reported a probe of it.

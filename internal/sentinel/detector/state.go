@@ -110,8 +110,13 @@ type DBObservation struct {
 	// Drops counts how often a master has ceased to wait for the DB although its keeper had announced no stop. Its Since
 	// is the last such time. The count starts again after dropMemory.
 	Drops Tracked[int] `json:",omitzero"`
-	// CommitsStalled holds while the DB's cluster.Service has CommitsStall, and DiskUnwritable while it has a Disk.
-	CommitsStalled, DiskUnwritable Condition `json:",omitzero"`
+	// Silent holds while the master reports that it gets no confirmations from the DB.
+	Silent Condition `json:",omitzero"`
+	// SilentDrops is like Drops, but counts only those while the DB was Silent, and starts again much sooner.
+	SilentDrops Tracked[int] `json:",omitzero"`
+	// CommitsStalled holds while the DB's cluster.Service has CommitsStall, Hangs while it Hangs, and DiskUnwritable while
+	// it has a Disk.
+	CommitsStalled, Hangs, DiskUnwritable Condition `json:",omitzero"`
 
 	// Crashes is the reported PostgresState.Crashes.
 	Crashes Tracked[int] `json:",omitzero"`
@@ -152,6 +157,7 @@ func (o *DBObservation) resetTimeouts(now mono.Time) {
 	o.NoReceiver.Since = now
 	o.Behind.Since = now
 	o.CommitsStalled.Since = now
+	o.Hangs.Since = now
 	o.Generation.Since = now
 	o.Position.Since = now
 	o.Advance.Since = now

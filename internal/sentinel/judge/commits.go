@@ -26,6 +26,31 @@ func (j *Judge) masterCommitsStalled() detector.Condition {
 	return since(max(stalledSince, waiting.Since), waiting.Active)
 }
 
+// stallTrigger returns the trigger for a master that completes no commits.
+//
+// A stall has failInterval to end, because an overloaded master looks the same for a while. That is needless if the
+// keeper has found no sign of work, and the standbys would confirm a commit.
+func (j *Judge) stallTrigger() trigger {
+	stall := trigger{
+		cause:   CommitsStalled,
+		symptom: j.masterCommitsStalled(),
+		delay:   j.Settings.CommitsStalledDelay(),
+		outage:  noCommits,
+	}
+	fast, hangs := j.Settings.FastFailover && j.Synchronous(), j.Master.Observed.Hangs
+	if !fast || !stall.symptom.Active || !hangs.Active || j.commitsMayWait() {
+		return stall
+	}
+
+	hang := stall
+	hang.symptom.Since = max(stall.symptom.Since, hangs.Since)
+	hang.delay = cluster.HangConfirmation
+	if hang.symptom.Deadline(hang.delay) < stall.symptom.Deadline(stall.delay) {
+		return hang
+	}
+	return stall
+}
+
 // standbysAwaitWAL returns the condition that commits wait for a standby through the master's fault.
 //
 // That is so if a candidate, and as many other standbys as its commits would need, have a working WAL receiver and get
@@ -50,7 +75,7 @@ func (j *Judge) standbysAwaitWAL() detector.Condition {
 // onlyPostgresHangs reports whether the master is due to be replaced for a stall that a restart ends, because neither
 // its disks nor its standbys are the cause. Its keeper then makes it a standby of the successor.
 func (j *Judge) onlyPostgresHangs() bool {
-	if !j.masterCommitsStalled().HeldFor(j.Settings.CommitsStalledDelay(), j.Timer) {
+	if stall := j.stallTrigger(); !stall.symptom.HeldFor(stall.delay, j.Timer) {
 		return false
 	}
 

@@ -177,12 +177,7 @@ func (j *Judge) triggerTable() []trigger {
 			delay:   j.Settings.EffectiveSilenceTimeout(),
 			outage:  noCommits,
 		},
-		{
-			cause:   CommitsStalled,
-			symptom: j.masterCommitsStalled(),
-			delay:   j.Settings.CommitsStalledDelay(),
-			outage:  noCommits,
-		},
+		j.stallTrigger(),
 		{
 			// No standby would get the master's last WAL, so a switchover is impossible.
 			cause:   UnreachableByAll,

@@ -104,6 +104,6 @@ func liveProxies(d *draft) []string {
 // requestProbes asks all proxies to probe the master while it is in doubt.
 func requestProbes(d *draft) {
 	if d.data.Proxy != nil {
-		d.data.Proxy.Status.MasterInDoubt = d.detector.MasterInDoubt() || d.detector.DrainNeedsProbe()
+		d.data.Proxy.Status.MasterInDoubt = d.detector.MasterInDoubt() || d.detector.RemovalNeedsProbe()
 	}
 }

@@ -77,6 +77,7 @@ func Deadlines(c *election.Cluster) []mono.Time {
 	for _, m := range c.Members {
 		deadlines = append(deadlines,
 			relistDeadline(m),
+			steadyDeadline(c, m),
 			m.Observed.NoSender.Deadline(senderTimeout(c, m)),
 			m.Observed.NoReceiver.Deadline(c.Settings.FailInterval.Duration))
 	}

@@ -2,8 +2,10 @@ package syncrep
 
 import (
 	"slices"
+	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/election"
 )
@@ -46,6 +48,12 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 
 	// Keep the standbys that work, and make sure that one of them could replace the master.
 	connected, missing := partitionByConnection(c, current)
+	commitsNeedNoOther := len(connected) >= max(minimum, len(current))
+	if commitsNeedNoOther && nextMaster == nil {
+		available = slices.DeleteFunc(available, func(m *election.Member) bool {
+			return !slices.Contains(current, m.UID) && !c.Timer.Expired(steadyDeadline(c, m))
+		})
+	}
 	list := trimToMaximum(c, connected)
 	if successor := successorToList(c, list, available); successor != nil {
 		list = append(list[:min(len(list), maximum-1)], successor.UID)
@@ -80,6 +88,22 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 		}
 	}
 	return list
+}
+
+// steadyDeadline returns from when a standby may be listed again, unless commits need it.
+//
+// Each time that a listed standby falls silent, commits wait for seconds. So if its link or its machine has just failed
+// twice, it must first work for a while, and for twice as long after a further failure.
+func steadyDeadline(c *election.Cluster, m *election.Member) mono.Time {
+	drops := m.Observed.SilentDrops.Value
+	if drops < 2 {
+		return 0
+	}
+	wait := min(3*c.Settings.FailInterval.Duration, time.Minute)
+	if drops == 2 {
+		wait /= 2
+	}
+	return m.Observed.Silent.Since.Add(wait)
 }
 
 // trimToMaximum returns at most maxSynchronousStandbys of the list. The fastest standbys stay, and the best

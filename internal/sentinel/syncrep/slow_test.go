@@ -60,3 +60,26 @@ func TestSlowSpareIsNotListedForItsFailoverSlots(t *testing.T) {
 	p.True("b is as fast as a", latencies(1, 1))
 	p.False("b is much slower", latencies(1, 100))
 }
+
+func TestStandbyThatKeepsFailingMustFirstBeSteady(t *testing.T) {
+	failed := func(times int, ago time.Duration) fixture.Edit {
+		return func(f *fixture.Cluster) {
+			f.B.Observed.SilentDrops.Value = times
+			f.B.Observed.Silent.Since = f.Now.Add(-ago)
+		}
+	}
+	minZero := func(f *fixture.Cluster) { f.Settings.MinSynchronousStandbys = 0 }
+
+	p := check(t, becomes(nil, list("b")), minZero, fixture.NotStreaming("a"))
+	p.True("once", failed(1, time.Second))
+	p.False("twice", failed(2, 29*time.Second))
+	p.True("twice, and steady since", failed(2, 31*time.Second))
+	p.False("three times", failed(3, 59*time.Second))
+	p.True("many times, and steady for a minute", failed(9, 61*time.Second))
+
+	check(t, becomes(nil, list("b")), fixture.NotStreaming("a")).True("commits wait for it", failed(3, time.Second))
+	stalled := fixture.Flushing(cluster.Stage{State: cluster.Stalled, Backlog: 1}, "a")
+	p = check(t, becomes(list("a"), list("a", "b")), minZero, failed(3, time.Second))
+	p.True("it replaces a standby that has stalled", stalled)
+	p.False("it would be a further one", maxTwo)
+}
