@@ -67,6 +67,9 @@ type DataDirStatus struct {
 	Activity Activity
 	// DeviceWroteMiB is how much the data directory's device has written, while a shutdown waits for a disk.
 	DeviceWroteMiB uint64
+	// DeviceIsLimited reports that such a device has an I/O limit. That delays each request as a whole, so the device may
+	// complete nothing for many seconds.
+	DeviceIsLimited bool
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
 	RunsRestoreCommand bool
 	// AwaitedSegment is the WAL segment that the recovery of a server that accepts no connections has asked for, if it

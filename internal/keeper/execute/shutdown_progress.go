@@ -34,10 +34,10 @@ func (p *shutdownProgress) observe(dir postgresql.DataDirStatus, now mono.Time) 
 
 	checkpointWrote := current.CheckpointerWrote>>20 > previous.CheckpointerWrote>>20
 	backendsWrote := current.BackendsWrote>>20 > previous.BackendsWrote>>20
-	deviceAdvanced := p.deviceWrote != 0 && dir.DeviceWroteMiB > p.deviceWrote
+	deviceWorks := dir.DeviceIsLimited || (p.deviceWrote != 0 && dir.DeviceWroteMiB > p.deviceWrote)
 	reading := stall.Reading[struct{}]{
 		Advanced: checkpointWrote || (p.awaitsBackends && backendsWrote),
-		Works:    p.awaitsBackends && (deviceAdvanced || current.BackendsCPU > previous.BackendsCPU),
+		Works:    p.awaitsBackends && (deviceWorks || current.BackendsCPU > previous.BackendsCPU),
 	}
 	if !reading.Advanced {
 		p.deviceWrote = max(p.deviceWrote, dir.DeviceWroteMiB)

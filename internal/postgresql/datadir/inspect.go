@@ -218,6 +218,7 @@ func (r *Reader) addServer(status *postgresql.DataDirStatus, postmaster *proc.Pr
 	var dir unix.Stat_t
 	if file.Status == proc.StatusStopping && status.Activity.ShutdownAwaitsDisk && unix.Stat(r.Path(), &dir) == nil {
 		status.DeviceWroteMiB = fileutil.BytesWritten(dir.Dev) >> 20
+		status.DeviceIsLimited = fileutil.WriteLimit(dir.Dev) != 0
 	}
 	if status.StandbySignal || status.State != postgresql.InProduction {
 		status.RunsRestoreCommand = postmaster.StartupRunsCommand()
