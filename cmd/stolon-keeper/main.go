@@ -16,6 +16,7 @@ import (
 	"stolon/internal/daemon/pid1"
 	"stolon/internal/hook"
 	"stolon/internal/keeper"
+	"stolon/internal/keeper/checks/checkup"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 )
@@ -98,6 +99,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Environment = pg.client
 	k.Checkup = pg.client.Checkup
 	k.AsideSize = pg.dataDir.AsideSize
+	k.TCPSegments = checkup.ReadTCPSegments
 	k.LastRecord = pg.dataDir.LastRecord
 	k.DataDirectory = pg.dataDir
 	k.DataReader = pg.dataDir.Reader

@@ -26,6 +26,8 @@ type Checkup struct {
 	// RetainingSlots are the replication slots that fill the disk, or are inactive and retain much WAL. The largest is
 	// first. Each heartbeat updates them.
 	RetainingSlots []RetainingSlot `json:"retainingSlots,omitempty"`
+	// LosesPackets reports that the host sends many TCP segments again. It is current only while the report has Latencies.
+	LosesPackets bool `json:"losesPackets,omitempty"`
 	// Asides are the old data directories, oldest first.
 	Asides []Aside `json:"asides,omitempty"`
 	// SuperuserAuth is the method by which pg_hba.conf admits the superuser from other hosts.

@@ -64,6 +64,9 @@ type KeeperInfo struct {
 	Unreachable string `json:"unreachable,omitempty"`
 	// Refused reports that the address of the Unreachable master refuses connections, or has another server.
 	Refused bool `json:"refused,omitempty"`
+	// AwaitsDisk reports that a standby has waited for its disk within SteadyAfter, and could confirm no WAL meanwhile.
+	// Only a listed standby with a minSynchronousStandbys of 0 states that (protocol.md F3).
+	AwaitsDisk bool `json:"awaitsDisk,omitempty"`
 	// ServingProxies has the UIDs of the proxies that hold a grant of this keeper, and have requested it as
 	// GrantRequest.Serving. It is the only evidence from a proxy that has lost the store (protocol.md F1).
 	ServingProxies []string `json:"servingProxies,omitempty"`

@@ -14,8 +14,8 @@ const (
 // Latency says how long a standby has taken to confirm WAL in about the last 10 s in which its master wrote any. The
 // durations are lower bounds, and nanoseconds in JSON.
 type Latency struct {
-	// Mean is the average, and at least Recent. If the standby was replaced and commits have not become faster, it is for
-	// some minutes at least what it was while the standby was listed.
+	// Mean is the average. If the standby was replaced and commits have not become faster, it is for some minutes at
+	// least what it was while the standby was listed.
 	Mean time.Duration `json:"mean,omitempty"`
 	// Lasting is the average in the best quarter of that time, so a single delay doesn't raise it. It is 0 if the
 	// master has not written for that long.
@@ -33,6 +33,7 @@ func (l Latency) IsSlow() bool { return l.Lasting >= MinSlowLatency }
 
 // IsMuchSlowerThan reports whether commits would gain much by waiting for the other standby instead.
 func (l Latency) IsMuchSlowerThan(other Latency) bool {
-	isEvident := l.Recent >= MinSlowLatency && l.Recent >= evidentFactor*other.Mean
-	return isEvident || (l.IsSlow() && l.Lasting >= SlowFactor*other.Mean)
+	others := max(other.Mean, other.Recent)
+	isEvident := l.Recent >= MinSlowLatency && l.Recent >= evidentFactor*others
+	return isEvident || (l.IsSlow() && l.Lasting >= SlowFactor*others)
 }

@@ -83,7 +83,7 @@ type Stage struct {
 	Idle time.Duration `json:"idle,omitempty"` // nanoseconds in JSON
 	// Rate is how many bytes per second have passed the stage since it last had no work; 0 if unknown.
 	Rate uint64 `json:"rate,omitempty"`
-	// Inflow is how many bytes per second have arrived at a StageFlush in the same time; 0 if unknown.
+	// Inflow is how many bytes per second have arrived at a StageFlush in the last seconds; 0 if unknown.
 	Inflow uint64     `json:"inflow,omitempty"`
 	Cause  StallCause `json:"cause,omitempty"`
 	// Command is the name of a parameter, such as "restore_command". Its value may contain secrets.

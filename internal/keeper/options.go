@@ -15,6 +15,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
+	"stolon/internal/keeper/checks/checkup"
 	"stolon/internal/keeper/checks/environment"
 	"stolon/internal/keeper/disks"
 	"stolon/internal/keeper/execute"
@@ -78,6 +79,8 @@ type Options struct {
 	Environment environment.Client
 	// AsideSize returns the size of a directory that was set aside. It must be set if Checkup is.
 	AsideSize func(ctx context.Context, name string) (uint64, error)
+	// TCPSegments is checkup.ReadTCPSegments. It may be nil.
+	TCPSegments func() checkup.TCPSegments
 	// LastRecord is datadir.Reader.LastRecord. It may be nil.
 	LastRecord func(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	// Disks measures the instance's disks, and may never return. It may be nil.

@@ -246,6 +246,7 @@ func (w *wiring) addCommits() {
 	w.monitor.OnSample(watcher.OnSample)
 	w.backendsHang = watcher.BackendsHang
 	w.sources.Commits = watcher.Latest
+	w.sources.AwaitsDisk = watcher.AwaitsDisk
 	w.sources.CatalogLocked = watcher.CatalogLocked
 	w.run(true, watcher.Run)
 }
@@ -295,6 +296,7 @@ func (w *wiring) addCheckup() {
 		Checkup:            w.opts.Checkup,
 		DataDirectory:      w.opts.DataDirectory,
 		AsideSize:          w.opts.AsideSize,
+		TCPSegments:        w.opts.TCPSegments,
 		Volumes:            w.sources.Disks.Volumes,
 		Changed:            w.statusChanged,
 	})

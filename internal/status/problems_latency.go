@@ -49,7 +49,8 @@ func slowStandby(b *builder, k Keeper) []event.Problem {
 }
 
 // allStandbysSlow reports that several standbys are slower than they used to be, and none is fast. What they have in
-// common is the master. A switchover leaves its network behind, but its load would move to the successor.
+// common is the master. A switchover leaves its network behind, but its load would move to the successor. So it is
+// offered only if packets are lost.
 func allStandbysSlow(b *builder) []event.Problem {
 	var means []time.Duration
 	var anyLasting bool
@@ -70,12 +71,17 @@ func allStandbysSlow(b *builder) []event.Problem {
 	}
 
 	master, _ := b.status.masterKeeper()
-	text := fmt.Sprintf("All standbys are slow, and take up to %s to confirm WAL. The likely cause is the master %s, "+
-		"either its network or its load.", slices.Max(means).Round(time.Millisecond), master.UID)
-	remedy := []event.Action{
-		master.onHost("see what uses the processors, the disk and the network, and reduce that load,"),
-		master.onHost("check the network interface, its cable and its switch port"),
+	text := fmt.Sprintf("All standbys are slow, and take up to %s to confirm WAL. The likely cause is the master %s, ",
+		slices.Max(means).Round(time.Millisecond), master.UID)
+	checkNetwork := master.onHost("check the network interface, its cable and its switch port")
+	if checkup := b.Keepers[master.UID].Checkup; checkup == nil || !checkup.LosesPackets {
+		reduceLoad := master.onHost("see what uses the processors, the disk and the network, and reduce that load,")
+		return []event.Problem{event.NewProblem(event.StandbySlow, text+"either its load or its network.",
+			reduceLoad, checkNetwork)}
 	}
+
+	text += "whose network loses packets."
+	remedy := []event.Action{checkNetwork}
 	for _, move := range b.moveMaster() {
 		move.Do += ", if its network is at fault"
 		remedy = append(remedy, move)

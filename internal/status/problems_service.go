@@ -150,12 +150,21 @@ func queuedCommits(b *builder, master Keeper) []event.Problem {
 	return []event.Problem{event.CommitsSlow.Problem(master.UID, FormatDuration(s.Idle), cause).With(remedy)}
 }
 
-// outrunStandby explains a wait of the commits for a standby that confirms WAL more slowly than the master has written
-// it. ok is false if the rates don't show that.
+// minBulkBacklog is the least backlog of a standby, in bytes, that is attributed to a bulk job.
+const minBulkBacklog = 16 << 20
+
+// outrunStandby explains a wait of the commits for a standby that confirms WAL more slowly than the master writes it,
+// or has written it. ok is false if the rates don't show that.
 func (b *builder) outrunStandby(master Keeper, commits cluster.Stage) (rates string, remedy event.Action, ok bool) {
 	s := b.reportOf(master).Stages.Flush(commits.DB)
-	if commits.AwaitsReplay || s.State == cluster.Stalled || s.Rate == 0 || s.Inflow <= s.Rate {
+	if commits.AwaitsReplay || s.State == cluster.Stalled || s.Rate == 0 {
 		return "", event.Action{}, false
+	}
+	if s.Inflow <= s.Rate {
+		rates = fmt.Sprintf("%s of WAL are still waiting, and that standby's link or disk takes %s per second",
+			FormatBytes(s.Backlog), FormatBytes(s.Rate))
+		remedy.Do = "wait until the standby has that WAL, which takes at least " + FormatDuration(backlogTime(s))
+		return rates, remedy, s.Backlog >= minBulkBacklog && s.Backlog > s.Rate
 	}
 
 	rates = fmt.Sprintf("the master has written %s of WAL per second, but that standby's link or disk takes only %s",

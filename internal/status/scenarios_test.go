@@ -51,6 +51,12 @@ var scenarios = []struct {
 		s.postgres("keeper0").Stages = append(s.postgres("keeper0").Stages, flush)
 		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageCommitsWait, true
 	}},
+	{"bulk_job_has_left_a_backlog", status.Down, func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
+		flush := cluster.Stage{Kind: cluster.StageFlush, DB: "db1", Backlog: 900e6, Rate: 10e6}
+		s.postgres("keeper0").Stages = append(s.postgres("keeper0").Stages, flush)
+		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageCommitsWait, true
+	}},
 	{"standby_cannot_serve", status.Healthy, func(s *fixture) {
 		shop := cluster.Subject{Kind: cluster.SubjectDatabase, Database: "shop"}
 		s.setEnvironment("keeper0", cluster.Environment{Findings: []cluster.Finding{{Subject: shop, Works: true}}})
@@ -392,6 +398,11 @@ var scenarios = []struct {
 			"db1": {Mean: 130 * time.Millisecond, Lasting: 90 * time.Millisecond, Best: time.Millisecond},
 			"db2": {Mean: 200 * time.Millisecond, Lasting: 90 * time.Millisecond, Best: time.Millisecond, Replaced: true},
 		}
+	}},
+	{"master_loses_packets", status.Impaired, func(s *fixture) {
+		slow := cluster.Latency{Mean: 130 * time.Millisecond, Lasting: 90 * time.Millisecond, Best: time.Millisecond}
+		s.postgres("keeper0").Latencies = map[string]cluster.Latency{"db1": slow, "db2": slow}
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) { k.Checkup.LosesPackets = true })
 	}},
 	{"sync_standby_slow", status.Impaired, func(s *fixture) {
 		s.postgres("keeper0").Latencies = map[string]cluster.Latency{

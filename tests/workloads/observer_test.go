@@ -29,6 +29,7 @@ const (
 	resynced         findingKind = "resync"
 	restarted        findingKind = "restart"
 	crashed          findingKind = "crash"
+	unreplicated     findingKind = "commits without a standby"
 	sessionEnded     findingKind = "error of a client"
 	falseOutage      findingKind = "status reports an outage while clients commit"
 	unreportedOutage findingKind = "status reports no outage while clients can't commit"
@@ -144,6 +145,9 @@ func (o *observer) inspectStatus(snapshot live.Snapshot) {
 	o.service.reports = append(o.service.reports, sample)
 
 	if master := snapshot.State.Data.Master(); master != nil && o.requestedAt.IsZero() {
+		if len(o.listed) > 0 && len(master.Spec.SynchronousStandbys) == 0 {
+			o.add(unreplicated, "%s the last standby has left the list", clock(sample.at))
+		}
 		o.unlistings += len(slices.DeleteFunc(o.listed, master.Lists))
 		o.listed = slices.Clone(master.Spec.SynchronousStandbys)
 	}

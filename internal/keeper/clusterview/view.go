@@ -71,6 +71,17 @@ func (v View) MasterDB() *cluster.DB {
 	return nil
 }
 
+// IsOptionalSyncStandby reports whether the master's commits wait for the keeper's DB, but may continue without any
+// standby.
+func (v View) IsOptionalSyncStandby() bool {
+	db := v.DB()
+	if db == nil || v.Settings().MinSynchronousStandbys > 0 {
+		return false
+	}
+	master := v.Data.Master()
+	return master != nil && master.Lists(db.UID)
+}
+
 // PauseID returns the ID of the pause of this keeper's cluster, or "" if it is not paused.
 func (v View) PauseID() string {
 	if p := v.Requests.Pause; p.ClusterUID == v.ClusterUID {

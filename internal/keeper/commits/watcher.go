@@ -4,13 +4,14 @@
 // keep it from sampling at all (K21).
 //
 // Start with evidence.go, which has the conclusion. tracker.go decides when to test, Watcher runs the tests, and
-// lock.go handles a locked catalog.
+// lock.go handles a locked catalog. standby.go finds out why a standby confirms no commits.
 package commits
 
 import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -64,6 +65,8 @@ type Watcher struct {
 	sampled  mono.Signal
 	evidence snapshot.Latest[Evidence]
 	lock     snapshot.Latest[lockState]
+	// awaitsDisk is cluster.KeeperInfo.AwaitsDisk.
+	awaitsDisk atomic.Bool
 }
 
 // New returns a Watcher that is not running yet.
@@ -81,16 +84,38 @@ func (w *Watcher) BackendsHang() bool {
 	return e.Commits == CommitsStalled && !e.AwaitsStandby
 }
 
-// Run watches each incarnation of a primary, until ctx ends.
+// AwaitsDisk returns cluster.KeeperInfo.AwaitsDisk.
+func (w *Watcher) AwaitsDisk() bool { return w.awaitsDisk.Load() }
+
+// Run watches each incarnation of a primary, and a standby without which commits could continue, until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
 	var locks sync.WaitGroup
 	defer locks.Wait()
 	locks.Go(func() { w.watchLocks(ctx) })
 
 	for w.sampled.Wait(ctx, sessionInterval, nil) {
+		w.watchStandby(ctx)
 		if o := w.opts.Snapshots.Instance(); o.Primary {
 			w.watch(ctx, o)
 			w.publish(Evidence{})
+		}
+	}
+}
+
+// watchStandby follows the instance for as long as it is a listed standby without which commits could continue.
+func (w *Watcher) watchStandby(ctx context.Context) {
+	publish := func(awaitsDisk bool) {
+		if w.awaitsDisk.Swap(awaitsDisk) != awaitsDisk {
+			w.opts.Changed.Notify()
+		}
+	}
+	defer publish(false)
+
+	var disk standbyDisk
+	for s := w.opts.Snapshots.Load(); s.Cluster.IsOptionalSyncStandby(); s = w.opts.Snapshots.Load() {
+		publish(disk.observe(w.opts.Transitions.Clock(), s.Instance, w.opts.Client.Activity))
+		if !w.sampled.Wait(ctx, standbyUpdateInterval, nil) {
+			return
 		}
 	}
 }

@@ -225,7 +225,7 @@ func (s *standbyLatency) summary() cluster.Latency {
 		}
 	}
 	return cluster.Latency{
-		Mean:     max(overall, s.recent(), s.removal.mean),
+		Mean:     max(overall, s.removal.mean),
 		Lasting:  lasting,
 		Recent:   s.recent(),
 		Best:     s.best,

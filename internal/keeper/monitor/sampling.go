@@ -62,7 +62,7 @@ func (s *pollSchedule) next(view clusterview.View, o postgresql.Observation, now
 	if o.Primary && (o.SyncNames != "" || view.Settings().Synchronous()) {
 		interval = min(interval, syncPollInterval)
 	}
-	if view.Settings().DirectClients {
+	if view.Settings().DirectClients || view.IsOptionalSyncStandby() {
 		interval = min(interval, syncPollInterval)
 	}
 	if awaitsCatchUp(view.DB(), o) {

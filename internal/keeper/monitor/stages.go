@@ -38,9 +38,27 @@ type stageHistory struct {
 	stalledAt mono.Time          // when it was last seen stalled; zero if never
 	delayedAt mono.Time          // when it was last seen without progress for cluster.EarlyStallTimeout; zero if never
 
-	// busySince is when the stage got work. busyFrom is its position at that time, and firstBacklog its backlog.
-	busySince              mono.Time
-	busyFrom, firstBacklog uint64
+	// busySince is when the stage got work, and busyFrom its position at that time.
+	busySince mono.Time
+	busyFrom  uint64
+	inflow    inflow
+}
+
+// inflow measures cluster.Stage.Inflow. Each interval has its own result, so that it soon shows the end of a bulk job.
+type inflow struct {
+	began mono.Time
+	from  wal.LSN
+	rate  uint64 // of the last complete interval
+}
+
+// observe returns the measurement after WAL has arrived up to end.
+func (f inflow) observe(end wal.LSN, now mono.Time) inflow {
+	const interval = 5 * time.Second
+	elapsed := now.Sub(f.began)
+	if elapsed < interval {
+		return f
+	}
+	return inflow{began: now, from: end, rate: uint64(float64(wal.Lag(f.from, end)) / elapsed.Seconds())}
 }
 
 // Observe returns the tracker after a sample that was taken at now, and the stages to publish.
@@ -95,12 +113,13 @@ func (t stageTracker) commitMayStillWait(s *postgresql.Sample) bool {
 // update returns the history after a reading, and the measurement. Time counts from the first sample that
 // shows work, because the work may have arrived just before that sample.
 func (h stageHistory) update(r stageReading, now mono.Time, timeout time.Duration) (stageHistory, cluster.Stage) {
-	wasIdle := !h.busy
+	wasIdle, end := !h.busy, wal.LSN(r.position+r.stage.Backlog)
 	if wasIdle || r.position < h.meter.Position() {
 		h.busySince = now
 		h.busyFrom = r.position
-		h.firstBacklog = r.stage.Backlog
+		h.inflow = inflow{began: now, from: end}
 	}
+	h.inflow = h.inflow.observe(end, now)
 
 	waitsOnPurpose := r.stage.Cause == cluster.ReplayDelayed // the operator has configured that, so it is never a stall
 	// When a primary's flush ends, the position becomes that of the standbys, which have yet to receive this WAL.
@@ -116,10 +135,9 @@ func (h stageHistory) update(r stageReading, now mono.Time, timeout time.Duratio
 		stage.Idle = max(stage.Idle, h.meter.Quiet())
 		if elapsed := now.Sub(h.busySince); elapsed >= time.Second {
 			stage.Rate = uint64(float64(r.position-h.busyFrom) / elapsed.Seconds())
-			if stage.Kind == cluster.StageFlush {
-				arrived := wal.Lag(wal.LSN(h.busyFrom+h.firstBacklog), wal.LSN(r.position+stage.Backlog))
-				stage.Inflow = uint64(float64(arrived) / elapsed.Seconds())
-			}
+		}
+		if stage.Kind == cluster.StageFlush {
+			stage.Inflow = h.inflow.rate
 		}
 	}
 	if stage.Idle >= cluster.EarlyStallTimeout {

@@ -116,6 +116,15 @@ func TestFlushStageHasTheRatesOfBothEnds(t *testing.T) {
 	if got.Rate != 100 || got.Inflow != 300 {
 		t.Errorf("got %+v, want a rate of 100 and an inflow of 300", got)
 	}
+
+	got = run(22, func(second int) sample {
+		s := primary(wal.LSN(500 + 100*second))
+		s.Position += wal.LSN(300 * min(second, 10))
+		return s
+	}).Flush("a")
+	if got.Backlog == 0 || got.Inflow != 0 {
+		t.Errorf("got %+v after the bulk job, want a backlog and no inflow", got)
+	}
 }
 
 func TestStalledStagesNameTheirCause(t *testing.T) {

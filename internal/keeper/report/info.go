@@ -72,6 +72,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		LogicalSlots:  listing.Logical,
 		Retention:     r.opts.Retention(),
 		DegradedDisks: r.opts.Disks.Degraded(s.ServesWrites()),
+		AwaitsDisk:    r.opts.AwaitsDisk(),
 		Archive:       r.opts.Archive(),
 
 		Connections: r.opts.Connections(),

@@ -49,6 +49,7 @@ type Sources struct {
 	Disks       *disks.Monitor
 
 	Commits        func() commits.Evidence
+	AwaitsDisk     func() bool
 	CatalogLocked  func() bool
 	Slots          func() slots.Listing
 	Retention      func() cluster.Retention

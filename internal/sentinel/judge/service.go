@@ -79,7 +79,17 @@ func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 		silentSince = m.Observed.NoSender.Since
 	}
 	hasTimedOut := reportedAt.Sub(silentSince) >= c.Settings.EffectiveSilenceTimeout()
-	return hasTimedOut && mayServeWithout(c, m, silentSince)
+	return hasTimedOut && !isOnlySaturated(c, m) && mayServeWithout(c, m, silentSince)
+}
+
+// isOnlySaturated reports whether a busy disk explains why the standby confirms nothing. Bulk work causes that on a
+// healthy cluster, whose commits must keep their second copy. The standby's keeper finds out within seconds if the disk
+// has failed instead, and wal_sender_timeout usually ends the wait before OverloadTimeout does.
+func isOnlySaturated(c *election.Cluster, m *election.Member) bool {
+	maxAge := c.Settings.SleepInterval.Duration + c.Settings.EffectiveSilenceTimeout()
+	isCurrent := c.Master.Keeper.HeartbeatAt.Sub(m.Keeper.HeartbeatAt) < maxAge
+	mayStillConfirm := !m.Observed.NoSender.Active && m.Service.Disk == "" && m.Flush.Idle < c.Settings.OverloadTimeout()
+	return m.Keeper.Info.AwaitsDisk && isCurrent && mayStillConfirm
 }
 
 // ServesAfterDrain is like ServesBetterWithout for a standby whose keeper has announced that it will stop it. The

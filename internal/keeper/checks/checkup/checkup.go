@@ -36,6 +36,7 @@ type Options struct {
 	Checkup            func(ctx context.Context, size bool) (cluster.Checkup, error)
 	DataDirectory      DataDirectory
 	AsideSize          func(ctx context.Context, name string) (uint64, error)
+	TCPSegments        func() TCPSegments // may be nil
 	// Volumes is disks.Monitor.Volumes.
 	Volumes func() []cluster.Volume
 	// Changed is notified when there is a new result.
@@ -49,6 +50,7 @@ type Collector struct {
 
 	schedule schedule
 	measured sizesMeasurement
+	loss     packetLoss
 	// These are from earlier checkups. The first two are published even if the instance no longer answers, because
 	// stolonctl then says from them what the election may lose.
 	commitGuard, readLease bool
@@ -66,6 +68,9 @@ func (c *Collector) Latest() *cluster.Checkup { return c.latest.Get() }
 func (c *Collector) Run(ctx context.Context) {
 	for mono.Sleep(ctx, pollInterval) {
 		now, observed, volumes := c.opts.Transitions.Clock(), c.opts.Snapshots.Instance(), c.opts.Volumes()
+		if len(observed.Latencies) > 0 && c.opts.TCPSegments != nil && c.loss.observe(c.opts.TCPSegments()) {
+			c.publishLoss()
+		}
 		if c.measured.isOutdated(now, volumes) {
 			c.schedule.hasten(now)
 		}
@@ -86,8 +91,18 @@ func (c *Collector) Run(ctx context.Context) {
 		checkup.SuperuserAuth = string(c.opts.Setup.Superuser.Method)
 		checkup.ReplicationAuth = string(c.opts.Setup.Replication.Method)
 		checkup.ResyncWithoutAside = c.opts.ResyncWithoutAside
+		checkup.LosesPackets = c.loss.isHigh
 		c.latest.Set(&checkup)
 		c.opts.Changed.Notify()
+	}
+}
+
+// publishLoss updates the last checkup, because the next one may be minutes away.
+func (c *Collector) publishLoss() {
+	if latest := c.latest.Get(); latest != nil {
+		updated := *latest
+		updated.LosesPackets = c.loss.isHigh
+		c.latest.Set(&updated)
 	}
 }
 
