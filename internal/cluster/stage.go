@@ -81,6 +81,10 @@ type Stage struct {
 	// for StageCommit, and of the oldest file for StageArchive. It exceeds the StallTimeout of a StageCommit that is not
 	// Stalled if the commits wait in a queue that advances.
 	Idle time.Duration `json:"idle,omitempty"` // nanoseconds in JSON
+	// Unsent is the first part of a StageFlush's Idle, in which the standby had confirmed all that was sent to it. A
+	// backend that flushes WAL wakes the WAL senders only when it is done, which takes seconds on a saturated disk
+	// (WalSndWakeupProcessRequests in walsender.h).
+	Unsent time.Duration `json:"unsent,omitempty"` // nanoseconds in JSON
 	// Rate is how many bytes per second have passed the stage since it last had no work; 0 if unknown.
 	Rate uint64 `json:"rate,omitempty"`
 	// Inflow is how many bytes per second have arrived at a StageFlush in the last seconds; 0 if unknown.

@@ -60,6 +60,7 @@ type observer struct {
 	fenced      bool      // the switchover has disconnected the clients
 	listed      []string  // the synchronous standbys in the last sample
 	unlistings  int       // how often one of them has left that list before the switchover
+	lastReports string    // the keepers' stages in the last sample
 }
 
 type clientError struct {
@@ -146,8 +147,9 @@ func (o *observer) inspectStatus(snapshot live.Snapshot) {
 
 	if master := snapshot.State.Data.Master(); master != nil && o.requestedAt.IsZero() {
 		if len(o.listed) > 0 && len(master.Spec.SynchronousStandbys) == 0 {
-			o.add(unreplicated, "%s the last standby has left the list", clock(sample.at))
+			o.add(unreplicated, "%s the last standby has left the list, after %s", clock(sample.at), o.lastReports)
 		}
+		o.recordReports(snapshot.State.Keepers)
 		o.unlistings += len(slices.DeleteFunc(o.listed, master.Lists))
 		o.listed = slices.Clone(master.Spec.SynchronousStandbys)
 	}
@@ -171,6 +173,18 @@ func (o *observer) inspectStatus(snapshot live.Snapshot) {
 		default:
 		}
 	}
+}
+
+// recordReports updates o.lastReports.
+func (o *observer) recordReports(keepers map[string]cluster.KeeperInfo) {
+	var reports []string
+	for uid, info := range keepers {
+		if state := info.PostgresState; state != nil {
+			reports = append(reports, fmt.Sprintf("%s: healthy %t, awaits its disk %t, %+v",
+				uid, state.Healthy, info.AwaitsDisk, state.Stages))
+		}
+	}
+	o.lastReports = strings.Join(reports, "; ")
 }
 
 // crashMessages are what PostgreSQL logs if a process has crashed, and when it starts after an unclean shutdown.

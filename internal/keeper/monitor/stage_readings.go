@@ -21,6 +21,7 @@ type stageReading struct {
 	busy      bool          // the stage has work
 	position  uint64        // in bytes; it changes when the stage advances
 	isAwaited bool          // the stage is the StageFlush of a synchronous standby, and a commit is waiting
+	isUnsent  bool          // the stage is a StageFlush, and its standby has flushed all that was sent
 }
 
 func (r stageReading) id() stageID { return stageID{kind: r.stage.Kind, senderPID: r.senderPID} }
@@ -131,6 +132,7 @@ func flushStage(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRo
 		busy:      row.Flush < s.Position,
 		position:  uint64(row.Flush),
 		isAwaited: row.SyncState == "sync" && s.CommitWait > 0,
+		isUnsent:  row.Sent <= row.Flush,
 	}
 }
 

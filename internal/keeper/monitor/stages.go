@@ -36,6 +36,7 @@ type stageHistory struct {
 	busy      bool               // in the last reading
 	cause     cluster.StallCause // in the last reading
 	stalledAt mono.Time          // when it was last seen stalled; zero if never
+	unsentAt  mono.Time          // when a reading last had isUnsent; zero if never
 	delayedAt mono.Time          // when it was last seen without progress for cluster.EarlyStallTimeout; zero if never
 
 	// busySince is when the stage got work, and busyFrom its position at that time.
@@ -128,6 +129,9 @@ func (h stageHistory) update(r stageReading, now mono.Time, timeout time.Duratio
 	h.meter.Observe(now, stall.Reading[uint64]{Position: r.position, Advanced: advanced}, stall.Limits{})
 	h.busy = r.busy
 	h.cause = r.stage.Cause
+	if r.isUnsent {
+		h.unsentAt = now
+	}
 
 	stage := cluster.Stage{Kind: r.stage.Kind, DB: r.stage.DB}
 	if r.busy {
@@ -138,6 +142,7 @@ func (h stageHistory) update(r stageReading, now mono.Time, timeout time.Duratio
 		}
 		if stage.Kind == cluster.StageFlush {
 			stage.Inflow = h.inflow.rate
+			stage.Unsent = max(0, stage.Idle-now.Sub(h.unsentAt))
 		}
 	}
 	if stage.Idle >= cluster.EarlyStallTimeout {

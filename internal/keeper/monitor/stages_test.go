@@ -289,3 +289,17 @@ func TestRateIsMeasuredWhileThereIsWork(t *testing.T) {
 		t.Errorf("got %+v, want 100 bytes per second and a backlog of 4000", got)
 	}
 }
+
+func TestFlushStageSaysHowLongItsWALWasNotSent(t *testing.T) {
+	got := run(10, func(second int) sample {
+		s := primary(500)
+		s.Standbys[0].Sent = 500
+		if second >= 7 {
+			s.Standbys[0].Sent = s.Position
+		}
+		return s
+	}).Flush("a")
+	if got.Idle != 10*time.Second || got.Unsent != 6*time.Second {
+		t.Errorf("got %+v, want 10 s without progress, of which 6 s without sent WAL", got)
+	}
+}

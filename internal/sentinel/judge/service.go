@@ -74,7 +74,7 @@ func (j *Judge) writesForProxies() bool {
 // outage. So a proxy must have reached the master since m fell silent (protocol.md F3).
 func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	reportedAt := c.Master.Keeper.HeartbeatAt
-	silentSince := reportedAt.Add(-m.Flush.Idle)
+	silentSince := reportedAt.Add(m.Flush.Unsent - m.Flush.Idle)
 	if m.Observed.NoSender.Active {
 		silentSince = m.Observed.NoSender.Since
 	}
