@@ -30,6 +30,8 @@ type Inventory struct {
 	// Sequences are the first of the SequenceCount unlogged sequences that belong to no unlogged table.
 	Sequences     []string `json:"sequences,omitempty"`
 	SequenceCount int      `json:"sequenceCount,omitempty"`
+	// Unsearched counts the databases that may have such sequences too, but that there was no time to search.
+	Unsearched int `json:"unsearched,omitempty"`
 	// Incomplete is why the lists may lack something; "" if they don't.
 	Incomplete string `json:"incomplete,omitempty"`
 }
@@ -49,6 +51,10 @@ func (inv Inventory) Losses(target KeeperInfo, additionalSlots []string) []strin
 	if count := inv.UnloggedCount + inv.SequenceCount; count > 0 {
 		names := abbreviate(slices.Concat(inv.Unlogged, inv.Sequences), count)
 		losses = append(losses, "the contents of unlogged tables and sequences: "+names)
+	}
+	if inv.Unsearched > 0 {
+		losses = append(losses, fmt.Sprintf("possibly unlogged sequences in databases that were not searched (%d)",
+			inv.Unsearched))
 	}
 	return append(losses, inv.unlisted()...)
 }

@@ -27,6 +27,9 @@ func TestLosses(t *testing.T) {
 			Inventory{SlotPositions: map[string]wal.LSN{"stolon_a": 0x3ffffff, "stolon_b": 0x4000000}},
 			[]string{"WAL that the client of slot stolon_a has not received"},
 		},
+		"no time for sequences": {
+			Inventory{Unsearched: 7}, []string{"possibly unlogged sequences in databases that were not searched (7)"},
+		},
 		"incomplete": {
 			Inventory{Incomplete: "timeout"},
 			[]string{"any replication slots and unlogged tables that could not be listed: timeout"},

@@ -134,8 +134,12 @@ func (c *Client) addUnlogged(ctx context.Context, inv *cluster.Inventory, maxNam
 	var failures []error
 	var sequenceSearch time.Duration
 	for _, database := range databases {
-		if database.content < least || (least == sequences && sequenceSearch >= sequenceSearchTimeout) {
+		if database.content < least {
 			break
+		}
+		if least == sequences && sequenceSearch >= sequenceSearchTimeout {
+			inv.Unsearched++
+			continue
 		}
 		began := time.Now()
 		err := c.runCheck(ctx, c.local.in(database.name), addUnloggedRelations(inv, maxNames))
