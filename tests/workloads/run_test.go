@@ -195,7 +195,8 @@ func (r *run) startClients(ctx context.Context, clients ...client) {
 
 // awaitSituation returns at a moment at which the work is in the situation that it is about.
 func (r *run) awaitSituation(w work) {
-	harness.Await(r.t, waitTimeout, w.name+" is in its situation", func() (string, bool) {
+	const timeout = 3 * waitTimeout // one round of some kinds of work takes minutes while all sites share two processors
+	harness.Await(r.t, timeout, w.name+" is in its situation", func() (string, bool) {
 		r.endAtFinding()
 		return "it is not", w.situation(r)
 	})

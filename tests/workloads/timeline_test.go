@@ -77,7 +77,7 @@ func (l timeline) findings() (found []finding) {
 				clock(lastCommit), r.Summary, r.commitStage))
 		}
 		// After failInterval without a commit, the operator is offered the choice of another master.
-		mayOfferFailover := r.Outage == cluster.OutageCommitsFail && r.commitStage.Idle >= 20*time.Second
+		mayOfferFailover := event.Contains(r.Problems, event.CommitsFail) && r.commitStage.Idle >= 20*time.Second
 		if advice := harmfulAdviceIn(r.Status); advice != "" && !mayOfferFailover {
 			add(harmfulAdvice, r, advice)
 		}

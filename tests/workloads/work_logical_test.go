@@ -17,7 +17,9 @@ func logicalReplication() work {
 		name: "logical-replication",
 		prepare: func(r *run) {
 			r.site.Patch(`{"pgParameters": {"wal_level": "logical"}}`)
-			r.site.Ctl("restart", "--pending", "--yes")
+			if restart := r.site.StartCtl("restart", "--pending", "--yes"); restart.AwaitExit(waitTimeout) != 0 {
+				r.t.Fatalf("the restart has failed: %s", restart.Log())
+			}
 			r.site.awaitHealthy()
 			asSuperuser := func(s harness.Server) harness.Server { return s }
 			peers = harness.StartLogicalPeers(r.site.Cluster, servers.Here, asSuperuser, waitTimeout)
