@@ -67,7 +67,7 @@ bench() {
 	for row in "${rows[@]}"; do
 		say "measuring $row"
 		# shellcheck disable=SC2086 # several flags
-		inject_faults measure -disk -n 5 $row | tee "$log" || failed+=("$row")
+		inject_faults measure -disk -n "${RUNS:-5}" $row | tee "$log" || failed+=("$row")
 		if grep -q ': n ' "$log"; then # also if the row has failed because commits were lost
 			{ echo "# $setup" && grep ': n ' "$log"; } | go run ./tests/bench/chart /dev/stdin
 		fi

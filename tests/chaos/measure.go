@@ -71,7 +71,10 @@ func isMeasurable(f fault) bool {
 type siteRunner func(f fault, use func(*site)) (exitStatus int)
 
 func onNewSite(f fault, use func(*site)) int {
-	spec := harness.Spec{"synchronousReplication": *synchronous}
+	spec := harness.Spec{} // a new cluster is synchronous by default
+	if !*synchronous {
+		spec["synchronousReplication"] = false
+	}
 	if *hostList {
 		spec["directClients"] = true
 	}

@@ -4,7 +4,7 @@
 //	./test bench waits [-short] [-only rejoin]
 //
 // It prints details as it goes, and one table at the end. The subjects are in proxy.go, storm.go, guard.go,
-// standbys.go, commands.go and lifecycle.go.
+// direct.go, synchronous.go, standbys.go, commands.go and lifecycle.go.
 //
 // As root it re-executes itself as an ordinary user. Package tests/lib/harness describes that, and the
 // variables that select other binaries.
@@ -27,7 +27,7 @@ import (
 var (
 	short = flag.Bool("short", false, "fewer runs, keepers and data")
 	only  = flag.String("only", "", "regular expression that selects among queries, copy, logins, storm, idle, "+
-		"guard, direct, rejoin, reinit, commands and lifecycle")
+		"guard, direct, synchronous, rejoin, reinit, commands and lifecycle")
 	variants = flag.Bool("variants", false, "also PgBouncer as a daemon, and with a Unix socket to PostgreSQL")
 )
 
@@ -39,8 +39,8 @@ func main() {
 	os.Exit(harness.RunUnprivileged(func() (exitStatus int) {
 		var results table
 		subjects := []func(*harness.Script, *table){
-			measureProxy, measureStorm, measureGuard, measureDirectClients, measureStandbys, measureCommands,
-			measureLifecycle,
+			measureProxy, measureStorm, measureGuard, measureDirectClients, measureSynchronous, measureStandbys,
+			measureCommands, measureLifecycle,
 		}
 		for _, measure := range subjects {
 			exitStatus = max(exitStatus, harness.Run(func(t *harness.Script) { measure(t, &results) }))
