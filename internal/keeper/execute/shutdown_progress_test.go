@@ -24,7 +24,7 @@ func TestShutdownAdvancesOnlyWhileSomethingWorks(t *testing.T) {
 		"a backend writes":      {backend, true, end},
 		"a backend runs":        {cpu, true, limit},
 		"the device writes":     {func(s uint64) status { return status{DeviceWroteMiB: s} }, true, limit},
-		"a limit delays it":     {func(uint64) status { return status{DeviceWroteMiB: 1, DeviceIsLimited: true} }, true, limit},
+		"a limit delays it":     {func(uint64) status { return status{DeviceIsLimited: true} }, true, limit},
 		"a process reads":       {func(s uint64) status { return status{DeviceWroteMiB: s % 2 * 100} }, true, 0},
 	} {
 		progress := shutdownProgress{awaitsBackends: tt.awaitsBackends}
