@@ -330,6 +330,9 @@ func (srv *server) replicate(
 		return true
 	}
 	batch := remote.data.wal[have:available:available]
+	if available == remote.data.flushed {
+		s.sent = max(s.sent, remote.data.received()) // it counts as sent once it is in the socket's buffer
+	}
 	i.world.mu.Unlock()
 
 	takes := func(operation string, longest time.Duration) bool {
