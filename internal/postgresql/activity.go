@@ -23,6 +23,8 @@ type Activity struct {
 
 	// AwaitsDisk reports that a child of the postmaster waits in the kernel for a disk.
 	AwaitsDisk bool
+	// ReceiverAwaitsDisk reports that the WAL receiver does so.
+	ReceiverAwaitsDisk bool
 	// ShutdownAwaitsDisk reports that a process on which the shutdown checkpoint depends does so.
 	ShutdownAwaitsDisk bool
 	// OnlyLastChildren reports that the postmaster has no children but those that outlive its shutdown checkpoint, and

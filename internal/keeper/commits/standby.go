@@ -28,9 +28,10 @@ type standbyDisk struct {
 // The samples of a standby need that lock too, so they are late then.
 func (d *standbyDisk) observe(now mono.Time, o postgresql.Observation, activity func() postgresql.Activity) bool {
 	isLate := !o.Queried || now.Sub(o.At) >= lateStandbySample
-	isHeldUp := isLate || o.Stages.Get(cluster.StageReceive).Idle > 0
-	if isHeldUp && activity().AwaitsDisk {
-		d.awaitedAt = now
+	if isLate || o.Stages.Get(cluster.StageReceive).Idle > 0 {
+		if a := activity(); a.ReceiverAwaitsDisk || (isLate && a.AwaitsDisk) {
+			d.awaitedAt = now
+		}
 	}
 	return !d.awaitedAt.IsZero() && now.Sub(d.awaitedAt) < cluster.SteadyAfter
 }

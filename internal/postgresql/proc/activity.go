@@ -114,6 +114,7 @@ func (c child) io() uint64 { return c.read + c.written }
 func (c child) addTo(a *postgresql.Activity) {
 	awaitsDisk := c.state == "D"
 	a.AwaitsDisk = a.AwaitsDisk || awaitsDisk
+	a.ReceiverAwaitsDisk = a.ReceiverAwaitsDisk || (awaitsDisk && titleHasType(c.title, "walreceiver"))
 
 	switch {
 	case titleHasType(c.title, "walsender"):

@@ -66,6 +66,10 @@ func (j *Judge) writesForProxies() bool {
 	return j.WritesWAL() && !allFail
 }
 
+// maxUnsent is how long a WAL sender that works may leave WAL unsent. Its standby's status message wakes it every 10 s
+// (wal_receiver_status_interval).
+const maxUnsent = 11 * time.Second
+
 // ServesBetterWithout reports whether the master should continue without the listed standby m, even if m is its last
 // one.
 //
@@ -74,7 +78,7 @@ func (j *Judge) writesForProxies() bool {
 // outage. So a proxy must have reached the master since m fell silent (protocol.md F3).
 func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	reportedAt := c.Master.Keeper.HeartbeatAt
-	silentSince := reportedAt.Add(m.Flush.Unsent - m.Flush.Idle)
+	silentSince := reportedAt.Add(min(m.Flush.Unsent, maxUnsent) - m.Flush.Idle)
 	if m.Observed.NoSender.Active {
 		silentSince = m.Observed.NoSender.Since
 	}
@@ -88,8 +92,8 @@ func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 func isOnlySaturated(c *election.Cluster, m *election.Member) bool {
 	maxAge := c.Settings.SleepInterval.Duration + c.Settings.EffectiveSilenceTimeout()
 	isCurrent := c.Master.Keeper.HeartbeatAt.Sub(m.Keeper.HeartbeatAt) < maxAge
-	mayStillConfirm := !m.Observed.NoSender.Active && m.Service.Disk == "" && m.Flush.Idle < c.Settings.OverloadTimeout()
-	return m.Keeper.Info.AwaitsDisk && isCurrent && mayStillConfirm
+	hasFailed := m.Observed.NoSender.Active || m.Keeper.Info.Unreachable == c.Master.UID || m.Service.Disk != ""
+	return m.Keeper.Info.AwaitsDisk && isCurrent && !hasFailed && m.Flush.Idle < c.Settings.OverloadTimeout()
 }
 
 // ServesAfterDrain is like ServesBetterWithout for a standby whose keeper has announced that it will stop it. The
