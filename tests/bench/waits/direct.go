@@ -1,8 +1,6 @@
 package main
 
 import (
-	"math/rand/v2"
-	"strconv"
 	"time"
 
 	"stolon/tests/lib/harness"
@@ -18,20 +16,12 @@ func measureDirectClients(t *harness.Script, results *table) {
 	master := c.Keepers[0]
 	c.AddKeeper().Start()
 	c.AwaitSynchronous(time.Minute)
-	ports := []string{master.Port, startForPgbench(t, nil, "--commit-guard=false").Keepers[0].Port}
+	ports := [2]string{master.Port, startForPgbench(t, nil, "--commit-guard=false").Keepers[0].Port}
 	c.Patch(`{"directClients": true}`)
 	c.AwaitDirectClients(time.Minute)
 
-	for name, clients := range map[string]int{"1 client": 1, "16 clients": 16} {
-		var seconds [2]float64
-		const transactions, turns = 16_000, 30
-		for range turns {
-			for _, i := range rand.Perm(len(ports)) {
-				out := runClient(t, "pgbench", ports[i], "--select-only", "--no-vacuum",
-					"--client="+strconv.Itoa(clients), "--transactions="+strconv.Itoa(transactions/clients))
-				seconds[i] += 1 / field(t, out, "tps = ")
-			}
-		}
-		results.add("queries/s with directClients, "+name, turns/seconds[0], "PostgreSQL alone", turns/seconds[1])
+	for name, clients := range clientCounts {
+		own, peer := pgbenchLoad{script: "--select-only", clients: clients, transactions: 16_000, turns: 30}.rates(t, ports)
+		results.add("queries/s with directClients, "+name, own, "PostgreSQL alone", peer)
 	}
 }

@@ -1,12 +1,6 @@
 package main
 
-import (
-	"math/rand/v2"
-	"path/filepath"
-
-	"stolon/tests/lib/harness"
-	"stolon/tests/lib/servers"
-)
+import "stolon/tests/lib/harness"
 
 // measureGuard measures the commit guard beside --commit-guard=false. The connection is direct, there is no standby,
 // and fsync is off, so that nothing hides the guard's share of a statement.
@@ -14,25 +8,16 @@ func measureGuard(t *harness.Script, results *table) {
 	if !selected("guard") {
 		return
 	}
-	ports := []string{
+	ports := [2]string{
 		startForPgbench(t, nil).Keepers[0].Port,
 		startForPgbench(t, nil, "--commit-guard=false").Keepers[0].Port,
 	}
 
-	script := filepath.Join(t.TempDir(), "insert.sql")
-	servers.WriteFile(t, script, "insert into pgbench_history (tid) values (1)")
 	for _, w := range []struct{ name, script string }{
-		{"commits/s with the guard", "--file=" + script},
+		{"commits/s with the guard", insertScript(t)},
 		{"queries/s with the guard", "--select-only"},
 	} {
-		var seconds [2]float64
-		const transactions, turns = "5000", 15
-		for range turns {
-			for _, i := range rand.Perm(len(ports)) {
-				out := runClient(t, "pgbench", ports[i], w.script, "--no-vacuum", "--transactions="+transactions)
-				seconds[i] += 1 / field(t, out, "tps = ")
-			}
-		}
-		results.add(w.name, turns/seconds[0], "without", turns/seconds[1])
+		own, peer := pgbenchLoad{script: w.script, clients: 1, transactions: 5000, turns: 15}.rates(t, ports)
+		results.add(w.name, own, "without", peer)
 	}
 }
