@@ -58,6 +58,12 @@ func TestBusyInstanceIsNotAdvisedToBeReplaced(t *testing.T) {
 			loginsQueue(cluster.Probe{DB: "db0", Result: cluster.ProbeAdmitted, Age: time.Minute}),
 			[]event.Code{event.MasterUnreachable}, false,
 		},
+		"clients wait, but no connection has failed": {func(s *fixture) {
+			for uid, p := range s.Proxies {
+				p.Clients, p.Waiting = 0, 12
+				s.Proxies[uid] = p
+			}
+		}, []event.Code{event.MasterUnreachable}, false},
 		"the master was cut off during a login": {func(s *fixture) {
 			for uid, p := range s.Proxies {
 				p.Unanswered, p.MasterSeen = "db0", time.Minute

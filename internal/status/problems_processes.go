@@ -48,11 +48,11 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	p := event.MasterUnreachable.Problem(proxies, master.UID, master.Address)
 
 	// A master that accepts the proxies' connections is not cut off. It may be overloaded, and the load would move to its
-	// successor. If it hangs instead, the sentinel replaces it. A proxy also keeps reporting Unanswered if the master was
-	// cut off during a login, but its probes then no longer connect.
+	// successor. If it hangs instead, the sentinel replaces it. Clients that wait prove nothing, and a proxy keeps
+	// reporting Unanswered if the master was cut off during a login, but its probes then no longer connect.
 	cannotConnect := func(proxy string) bool {
 		info := b.Proxies[proxy]
-		return info.Unanswered != b.master.UID || info.MasterSeen > startGracePeriod
+		return info.Refused == b.master.UID || info.Unreachable == b.master.UID || info.MasterSeen > startGracePeriod
 	}
 	if slices.ContainsFunc(failing, cannotConnect) {
 		p.Remedy = append(p.Remedy, b.failMaster("replace the master now, if its machine is unreachable")...)

@@ -203,9 +203,9 @@ func stalledStages(b *builder, k Keeper) []event.Problem {
 
 	master, _ := b.status.masterKeeper()
 	if s := b.reportOf(master).Stages.Flush(b.Data.DBOf(k.UID).UID); s.Idle >= minReportedFlushStall {
-		text := fmt.Sprintf("Standby %s is connected to the master, but has confirmed no WAL for %s, and %s wait.",
-			k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog))
-		inspect := event.Action{Do: "check its disk, its WAL receiver, and the network between the two machines"}
+		cause, inspect := b.whyUnconfirmed(s.DB)
+		text := fmt.Sprintf("Standby %s is connected to the master, but has confirmed no WAL for %s, and %s wait%s.",
+			k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog), cause)
 		problems = append(problems, event.NewProblem(event.StandbyWithoutWAL, text, inspect))
 	}
 	return problems

@@ -90,7 +90,7 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 	case awaitsConnectedStandby:
 		// Its disk may only be saturated, which is no reason to give up durability. If it hangs, wal_sender_timeout
 		// disconnects it.
-		remedy[0].Do = "check that standby's disk, its WAL receiver, and the network between it and the master"
+		_, remedy[0] = b.whyUnconfirmed(commits.DB)
 	case b.serviceOf(master).Cause == cluster.WALMissing: // a commit on the master alone would not survive a crash
 	case required > 0 && !isMasterNew(b): // otherwise a standby will connect shortly
 		remedy = append(remedy, allowWritesWithoutStandby)
@@ -108,8 +108,25 @@ func (b *builder) describeSlowConfirmation(commits cluster.Stage) string {
 	case commits.AwaitsReplay:
 		return text + ", and " + keeper + " has not replayed them, as synchronous_commit = remote_apply requires"
 	default:
-		return text + ", and " + keeper + " has not confirmed them"
+		cause, _ := b.whyUnconfirmed(commits.DB)
+		return text + ", and " + keeper + " has not confirmed them" + cause
 	}
+}
+
+// whyUnconfirmed says why a connected standby confirms no WAL, and what to inspect. cause is the end of a sentence, or
+// "" if it is unknown.
+func (b *builder) whyUnconfirmed(standbyDB string) (cause string, inspect event.Action) {
+	master, _ := b.status.masterKeeper()
+	flush := b.reportOf(master).Stages.Flush(standbyDB)
+	switch {
+	case flush.Idle > 0 && flush.Unsent >= flush.Idle:
+		return ", because the master has sent it nothing new",
+			event.Action{Do: "check the master's disk, and the process that pg_stat_replication names for that standby"}
+	case b.Keepers[b.Data.KeeperOf(standbyDB)].AwaitsDisk:
+		return ", because it waits for its disk",
+			event.Action{Do: "see what is using the disk on that standby's machine", Command: "iostat -x 5"}
+	}
+	return "", event.Action{Do: "check that standby's disk, its WAL receiver, and the network between it and the master"}
 }
 
 // whyNotConfirming says why the standby of a running keeper confirms no commits.

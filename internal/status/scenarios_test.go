@@ -211,6 +211,15 @@ var scenarios = []struct {
 		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
 		s.stall("keeper0", cluster.Stage{Kind: cluster.StageFlush, DB: "db1", Backlog: 4000})
 	}},
+	{"sync_standby_awaits_disk", status.Interrupted, func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageFlush, DB: "db1", Backlog: 4000})
+		s.editInfo("keeper1", func(k *cluster.KeeperInfo) { k.AwaitsDisk = true })
+	}},
+	{"wal_sender_stalls", status.Interrupted, func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageFlush, DB: "db1", Backlog: 4000, Unsent: 40 * time.Second})
+	}},
 	{"sync_standby_does_not_replay", status.Interrupted, func(s *fixture) {
 		s.stall("keeper0",
 			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1", AwaitsReplay: true})

@@ -21,6 +21,8 @@ type diskSite struct {
 	*site
 	host      *powercut.Host // of the master
 	walVolume string
+	// throttleStandby limits the WAL volume of the synchronous standby, or removes the limit if that is 0.
+	throttleStandby func(bytesPerSecond int)
 }
 
 func startDiskSite(t *testing.T, synchronous bool) diskSite {
@@ -48,7 +50,8 @@ func startDiskSiteOn(t *testing.T, fileSystem powercut.FileSystem, spec harness.
 	}}
 	spec["pgParameters"] = map[string]string{}
 	s := startSiteIn(t, net, options, spec)
-	return diskSite{s, hosts[s.master.UID], walVolumes[s.master.UID]}
+	throttleStandby := func(bytesPerSecond int) { hosts[s.standby.UID].Throttle(walVolumes[s.standby.UID], bytesPerSecond) }
+	return diskSite{s, hosts[s.master.UID], walVolumes[s.master.UID], throttleStandby}
 }
 
 // throttleMaster limits both volumes of the master, or removes the limit if that is 0.

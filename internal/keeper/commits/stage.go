@@ -57,6 +57,9 @@ func (e Evidence) stalledStage(stage cluster.Stage, now mono.Time) cluster.Stage
 	switch {
 	case e.AwaitsStandby:
 		stage.Cause = cluster.WaitsForStandby
+	case e.Hangs && stage.Cause == cluster.WaitsForDisk:
+		// Those who wait for the WAL's locks seem to wait for the disk, but the holder does no I/O.
+		stage.Cause = ""
 	case stage.Cause == cluster.WaitsForStandby:
 		// The sample has caught the WAL of another transaction on its way to a standby. The test commit waits for
 		// something else, so the standby is not the cause.

@@ -173,6 +173,16 @@ func TestLackOfProcessorTimeIsNotBlamedOnTheDisk(t *testing.T) {
 	}
 }
 
+func TestHangIsNotBlamedOnTheDisk(t *testing.T) {
+	inferred := cluster.Stages{{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk}}
+	for want, symptoms := range map[cluster.StallCause][]symptom{"": {lwLock}, cluster.WaitsForDisk: {lwLock, inKernel}} {
+		evidence, _ := track(symptoms, false, errHangs)
+		if got := evidence.Override(inferred, 0).Get(cluster.StageCommit); !got.CommitsStalled || got.Cause != want {
+			t.Errorf("got %+v, want a stall with the cause %q", got, want)
+		}
+	}
+}
+
 // A test commit needs few of the locks that a sample and a client need, so it can't replace a sample.
 func TestOnlyCommitsOfClientsReplaceASample(t *testing.T) {
 	for _, clientsCommit := range []bool{false, true} {
