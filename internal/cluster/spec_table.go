@@ -344,7 +344,7 @@ var specTable = []specRow{
 		defaultValue: true,
 		extension:    true,
 		page:         "operations/failover.md",
-		description:  "Whether a master that has crashed, hangs or is cut off from its standbys is replaced before failInterval.",
+		description:  "Whether a master that has crashed, hangs or is unreachable is replaced before failInterval.",
 	},
 	{
 		path:         "leaseGrants",

@@ -50,7 +50,8 @@ func startDiskSiteOn(t *testing.T, fileSystem powercut.FileSystem, spec harness.
 	}}
 	spec["pgParameters"] = map[string]string{}
 	s := startSiteIn(t, net, options, spec)
-	throttleStandby := func(bytesPerSecond int) { hosts[s.standby.UID].Throttle(walVolumes[s.standby.UID], bytesPerSecond) }
+	standby := s.standby.UID
+	throttleStandby := func(bytesPerSecond int) { hosts[standby].Throttle(walVolumes[standby], bytesPerSecond) }
 	return diskSite{s, hosts[s.master.UID], walVolumes[s.master.UID], throttleStandby}
 }
 
