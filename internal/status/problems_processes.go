@@ -52,7 +52,7 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	// reporting Unanswered if the master was cut off during a login, but its probes then no longer connect.
 	cannotConnect := func(proxy string) bool {
 		info := b.Proxies[proxy]
-		return info.Refused == b.master.UID || info.Unreachable == b.master.UID || info.MasterSeen > startGracePeriod
+		return b.connectionHasFailed(info) || info.MasterSeen > startGracePeriod
 	}
 	if slices.ContainsFunc(failing, cannotConnect) {
 		p.Remedy = append(p.Remedy, b.failMaster("replace the master now, if its machine is unreachable")...)
@@ -66,7 +66,12 @@ func (b *builder) onlyLoginsQueue(p cluster.ProxyInfo) bool {
 	master := b.master.UID
 	admitsProbes := p.Probe.DB == master && p.Probe.Result == cluster.ProbeAdmitted &&
 		!p.Probe.FailsOrHangs(master, &b.settings)
-	return admitsProbes && p.Clients > 0 && p.Refused != master && p.Unreachable != master
+	return admitsProbes && p.Clients > 0 && !b.connectionHasFailed(p)
+}
+
+// connectionHasFailed reports whether the proxy's last attempt to connect to the master was refused or has timed out.
+func (b *builder) connectionHasFailed(p cluster.ProxyInfo) bool {
+	return p.Refused == b.master.UID || p.Unreachable == b.master.UID
 }
 
 // hasJustHappened reports whether the history has an entry with the code that is younger than startGracePeriod.
