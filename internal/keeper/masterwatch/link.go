@@ -113,7 +113,7 @@ func (w *Watcher) probe(now mono.Time, timing suspicion.Timing) mono.Time {
 	if probes.Sample {
 		w.opts.Monitor.RequestRefresh()
 	}
-	if probes.Ping || probes.Connect {
+	if probes.IsProbing() {
 		w.counter.ProbeSent(now)
 	}
 	return next
@@ -126,7 +126,8 @@ func (w *Watcher) connect(ctx context.Context, l *link, sentAt mono.Time, timeou
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	err := w.opts.Prober.ProbePeer(ctx, l.source(), func() { w.deliver(func(mono.Time) { l.evidence.Accepted() }) })
+	accepted := func() { w.deliver(func(mono.Time) { l.evidence.Accepted(sentAt) }) }
+	err := w.opts.Prober.ProbePeer(ctx, l.source(), accepted)
 	switch {
 	case err == nil:
 		w.deliver(func(now mono.Time) { l.evidence.ConnectAnswered(sentAt, now) })

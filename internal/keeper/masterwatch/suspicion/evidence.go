@@ -40,9 +40,13 @@ const (
 type Probes struct {
 	Ping    bool // a query on the session
 	Connect bool // a new connection, without a login
+	Queued  bool // instead of a Connect: an earlier connection still waits for its answer
 	Login   bool // a new session
 	Sample  bool // of the local standby, which may still receive WAL
 }
+
+// IsProbing reports whether a master that is alive will answer one of the requests.
+func (p Probes) IsProbing() bool { return p.Ping || p.Connect || p.Queued }
 
 // A Loss is a period in which the master has answered no probe and sent no WAL. The zero value means none.
 type Loss struct {
@@ -75,6 +79,7 @@ type Evidence struct {
 	urgent   bool // a probe is due at once
 	session  sessionState
 	pingedAt mono.Time
+	queuedAt mono.Time // when the connection was sent that is accepted but not answered; zero if there is none
 
 	loginAt       mono.Time // zero until the server has responded to a connection
 	loginFailures int
@@ -114,10 +119,17 @@ func (e *Evidence) NextProbes(now mono.Time, t Timing) (Probes, mono.Time) {
 	}
 	p.Sample = p.Connect && e.standby.Streaming && !e.lostSince.IsZero()
 
-	if p.Ping || p.Connect {
+	// Each connection costs the master a fork, and a further one would only wait behind the one that is queued.
+	isQueued := !e.queuedAt.IsZero() && now.Sub(e.queuedAt) < t.ProbeTimeout()
+	if p.Connect && isQueued && !e.urgent {
+		p.Connect, p.Queued = false, true
+	} else {
+		e.unaccepted += min(now.Sub(e.probedAt), interval)
+	}
+
+	if p.IsProbing() {
 		e.lostSince = cmp.Or(e.lostSince, now)
 	}
-	e.unaccepted += min(now.Sub(e.probedAt), interval)
 	e.probedAt, e.urgent = now, false
 	return p, now.Add(interval)
 }
@@ -190,8 +202,9 @@ func (e *Evidence) SessionEnded(closed bool) {
 }
 
 // Accepted records that the master's address has accepted a connection, which may never be answered.
-func (e *Evidence) Accepted() {
+func (e *Evidence) Accepted(sentAt mono.Time) {
 	e.closed, e.refused = e.foreign, false
+	e.queuedAt = max(e.queuedAt, sentAt)
 	if !e.foreign {
 		e.unaccepted = 0
 	}
@@ -200,12 +213,13 @@ func (e *Evidence) Accepted() {
 // Refused records that no PostgreSQL listens at the master's address.
 func (e *Evidence) Refused() {
 	e.closed, e.refused, e.foreign = true, true, false
-	e.loginAt, e.loginFailures = 0, 0
+	e.queuedAt, e.loginAt, e.loginFailures = 0, 0, 0
 }
 
 // ConnectAnswered records that PostgreSQL has responded to a Connect. PostgreSQL responds even while it starts up, has
 // too many clients or rejects logins.
 func (e *Evidence) ConnectAnswered(sentAt, now mono.Time) {
+	e.queuedAt = 0
 	if e.session == noSession && e.loginAt.IsZero() {
 		backoff := mono.Backoff{Min: minLoginDelay, Max: maxLoginDelay}
 		e.loginAt = now.Add(backoff.Delay(e.loginFailures + 1))

@@ -25,7 +25,7 @@ func TestEvidence(t *testing.T) {
 	answered := func(e *Evidence) { e.ConnectAnswered(at(0), at(ms)) }
 	probed := func(e *Evidence) { e.NextProbes(at(time.Second), timing) }
 	foreign := func(e *Evidence) { e.LoginFailed(true) }
-	accepted := (*Evidence).Accepted
+	accepted := func(e *Evidence) { e.Accepted(at(0)) }
 	rejected := func(e *Evidence) { e.LoginFailed(false) }
 	before := sample(Standby{Began: at(-ms), Streaming: true, Position: 1})
 	first := sample(Standby{Began: at(ms), Streaming: true, Position: 2})
@@ -78,6 +78,43 @@ func TestRejectedLoginsBackOff(t *testing.T) {
 	}
 	if logins < 10 || logins > 15 {
 		t.Errorf("%d logins in 10 minutes, want 10 to 15", logins)
+	}
+}
+
+// Each connection costs the master a fork, so connections at a fixed rate would keep a slow master overloaded.
+func TestSlowMasterGetsOneConnectionAtATime(t *testing.T) {
+	var e Evidence
+	connections := 0
+	for now := at(0); now < at(10*timing.ProbeTimeout()); {
+		probes, next := e.NextProbes(now, timing)
+		if probes.Connect {
+			connections++
+			e.Accepted(now)
+		}
+		if !probes.IsProbing() || e.Loss().Since != at(0) || e.Unreachable(timing) {
+			t.Fatalf("after %v: probes = %+v, loss = %+v, unreachable = %v; want a master that is only silent",
+				now.Sub(at(0)), probes, e.Loss(), e.Unreachable(timing))
+		}
+		now = next
+	}
+	if connections != 10 {
+		t.Errorf("%d connections within 10 timeouts, want 10", connections)
+	}
+}
+
+func TestWaitingConnectionDoesNotHideNews(t *testing.T) {
+	for name, event := range map[string]func(*Evidence){
+		"answer":             func(e *Evidence) { e.ConnectAnswered(at(0), at(ms)) },
+		"reset":              (*Evidence).Refused,
+		"exit of the keeper": func(e *Evidence) { e.SetKeeperConnection(ClosedByPeer) },
+	} {
+		var e Evidence
+		_, next := e.NextProbes(at(0), timing)
+		e.Accepted(at(0))
+		event(&e)
+		if probes, _ := e.NextProbes(next, timing); !probes.Connect {
+			t.Errorf("%s: probes = %+v, want a new connection", name, probes)
+		}
 	}
 }
 
@@ -179,7 +216,7 @@ func TestUnreachable(t *testing.T) {
 		"WAL still arrives":       {250 * ms, receiveWAL, true},
 		"refused":                 {250 * ms, (*Evidence).Refused, true},
 		"refused while streaming": {250 * ms, func(e *Evidence) { e.Refused(); receiveWAL(e) }, false},
-		"PostgreSQL is frozen":    {250 * ms, (*Evidence).Accepted, false},
+		"PostgreSQL is frozen":    {250 * ms, func(e *Evidence) { e.Accepted(e.probedAt) }, false},
 		"the keeper was paused":   {5 * time.Second, func(*Evidence) {}, false},
 	} {
 		var e Evidence
