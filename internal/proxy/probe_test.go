@@ -109,3 +109,34 @@ func TestIdleReserveProberEnablesARouteLateOrForItsFirstClient(t *testing.T) {
 		}
 	})
 }
+
+// A probe costs the master a fork, even if another process refutes the suspicion before the answer.
+func TestFrequentSuspicionsDoNotFloodASlowMaster(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		const slow = 10 * time.Second
+		var probes atomic.Int64
+		w.replaceServers(func(startup string) string {
+			probes.Add(1)
+			time.Sleep(slow)
+			return serverOf("db1")(startup)
+		})
+
+		s := cluster.Suspicion{ClusterUID: "cluster1", DB: "db1", Count: 1, Cause: cluster.CauseSilent}
+		for range 60 {
+			if _, err := w.admin.AdvanceSuspicion(context.Background(), "keeper_of_db2", s, 0); err != nil {
+				w.t.Fatal(err)
+			}
+			w.advance(50 * time.Millisecond)
+			if err := w.admin.RefuteSuspicions(context.Background(), "keeper_of_db2"); err != nil {
+				w.t.Fatal(err)
+			}
+			w.advance(50 * time.Millisecond)
+		}
+		if n := probes.Load(); n < 6 || n > 10 {
+			w.t.Errorf("%d connections in 6 s, want 6 to 10", n)
+		}
+
+		w.replaceServers(serverOf("db1"))
+		w.advance(slow) // until no server sleeps
+	})
+}

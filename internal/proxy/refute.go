@@ -44,6 +44,7 @@ type refuter struct {
 	clock        mono.Clock
 	log          *zap.Logger
 	due          mono.Signal // wakes run; notified when the suspicions or the cluster data have changed
+	probedAt     mono.Time   // when run last sent a probe
 
 	mu         sync.Mutex // guards the fields below; the clock is not read while it is held
 	suspicions store.Suspicions
@@ -57,6 +58,9 @@ type refutation struct {
 	seenAt  mono.Time // when those suspicions were read
 	// delay precedes the probe of a reserve prober, and is 0 for other proxies. Most suspicions are refuted meanwhile.
 	delay time.Duration
+	// spacing separates the first probe from the last one about earlier suspicions. A probe costs the master a fork even
+	// if it is abandoned, and many keepers that suspect a slow master would otherwise keep it overloaded.
+	spacing time.Duration
 }
 
 // watch records the suspicions in the store, and has the master probed after each change, until ctx ends.
@@ -123,7 +127,10 @@ func (r *refuter) pending(view routeView) refutation {
 	if allSilent {
 		period = view.data.Cluster.Spec.Settings().EffectiveSilenceTimeout() / 2
 	}
-	return refutation{master: view.electedMaster(), keepers: keepers, seenAt: r.seenAt, delay: view.turn.within(period)}
+	return refutation{
+		master: view.electedMaster(), keepers: keepers, seenAt: r.seenAt,
+		delay: view.turn.within(period), spacing: period / 2,
+	}
 }
 
 // masterAnswers reports whether the master responds to a probe, or to data that a client has sent since the
@@ -131,9 +138,10 @@ func (r *refuter) pending(view routeView) refutation {
 // data from the master proves nothing, because sockets buffer megabytes for a slow client.
 func (r *refuter) masterAnswers(ctx context.Context, pending refutation) bool {
 	master, start := pending.master, r.clock()
+	delay := max(pending.delay, r.probedAt.Add(pending.spacing).Sub(start))
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	ctx, cancel := context.WithTimeout(ctx, pending.delay+refutationTimeout)
+	ctx, cancel := context.WithTimeout(ctx, delay+refutationTimeout)
 	defer cancel()
 
 	results := make(chan error)
@@ -147,7 +155,7 @@ func (r *refuter) masterAnswers(ctx context.Context, pending refutation) bool {
 	if pending.delay > 0 && r.stats().Sessions == 0 {
 		pollInterval = reprobeInterval
 	}
-	poll, nextProbe := time.NewTicker(pollInterval), time.NewTimer(pending.delay)
+	poll, nextProbe := time.NewTicker(pollInterval), time.NewTimer(delay)
 	defer poll.Stop()
 	defer nextProbe.Stop()
 
@@ -164,6 +172,7 @@ func (r *refuter) masterAnswers(ctx context.Context, pending refutation) bool {
 			if r.pending(r.view()).master != master {
 				return false
 			}
+			r.probedAt = r.clock()
 			probes.Go(probe)
 			if pending.delay == 0 { // overlapping probes of all proxies would overload a master that is only slow
 				nextProbe.Reset(reprobeInterval)

@@ -121,7 +121,7 @@ func (e *Evidence) NextProbes(now mono.Time, t Timing) (Probes, mono.Time) {
 
 	// Each connection costs the master a fork, and a further one would only wait behind the one that is queued.
 	isQueued := !e.queuedAt.IsZero() && now.Sub(e.queuedAt) < t.ProbeTimeout()
-	if p.Connect && isQueued && !e.urgent {
+	if p.Connect && isQueued {
 		p.Connect, p.Queued = false, true
 	} else {
 		e.unaccepted += min(now.Sub(e.probedAt), interval)
@@ -198,6 +198,7 @@ func (e *Evidence) PingAnswered(now mono.Time) {
 // SessionEnded records that a Ping has failed. closed is false if the ping has timed out.
 func (e *Evidence) SessionEnded(closed bool) {
 	e.session, e.urgent = noSession, true
+	e.queuedAt = 0 // only a new connection shows whether the master still listens
 	e.closed = e.closed || closed
 }
 

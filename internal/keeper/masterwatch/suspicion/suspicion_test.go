@@ -86,6 +86,7 @@ func TestSlowMasterGetsOneConnectionAtATime(t *testing.T) {
 	var e Evidence
 	connections := 0
 	for now := at(0); now < at(10*timing.ProbeTimeout()); {
+		e.ProbeNow() // as for each suspicion of another keeper
 		probes, next := e.NextProbes(now, timing)
 		if probes.Connect {
 			connections++
@@ -106,7 +107,7 @@ func TestWaitingConnectionDoesNotHideNews(t *testing.T) {
 	for name, event := range map[string]func(*Evidence){
 		"answer":             func(e *Evidence) { e.ConnectAnswered(at(0), at(ms)) },
 		"reset":              (*Evidence).Refused,
-		"exit of the keeper": func(e *Evidence) { e.SetKeeperConnection(ClosedByPeer) },
+		"end of the session": func(e *Evidence) { e.SessionEnded(true) },
 	} {
 		var e Evidence
 		_, next := e.NextProbes(at(0), timing)
