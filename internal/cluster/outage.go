@@ -47,11 +47,8 @@ func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
 		return v.outageOfProxies(proxies)
 	}
 
-	// The keeper's samples time out before its test commit can show that the master is only slow.
 	service := Assess(info, master)
-	failInterval := v.Data.Cluster.Spec.Settings().FailInterval.Duration
-	isAnswered := slices.ContainsFunc(proxies, func(p ProxyInfo) bool { return p.servesSessions(failInterval) })
-	if !service.IsOpen() && (service.Cause != SamplesLate || !isAnswered) {
+	if !service.IsOpen() {
 		return OutageNotReady
 	}
 	// A master that can't fork fails the proxies' probes, although they reach it.
