@@ -15,6 +15,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -30,16 +31,17 @@ type fake struct {
 
 	mu sync.Mutex
 
-	dataDir  postgresql.DataDirStatus
-	sample   postgresql.Sample
-	config   conf.Config
-	exited   chan struct{}
-	slots    []postgresql.Slot
-	asides   []postgresql.Aside
-	existing postgresql.ExistingConfig
-	pending  map[string]string         // the result of PendingRestart
-	history  []cluster.TimelineHistory // of a base backup
-	free     uint64                    // bytes on the disk
+	dataDir    postgresql.DataDirStatus
+	sample     postgresql.Sample
+	sampleTime time.Duration
+	config     conf.Config
+	exited     chan struct{}
+	slots      []postgresql.Slot
+	asides     []postgresql.Aside
+	existing   postgresql.ExistingConfig
+	pending    map[string]string         // the result of PendingRestart
+	history    []cluster.TimelineHistory // of a base backup
+	free       uint64                    // bytes on the disk
 
 	selectedMajor int // the last argument of SelectVersion that was not 0
 
@@ -393,7 +395,13 @@ func (f fakeClient) HBAFileError(context.Context) (int, string, error) {
 	return n + 1, "invalid connection type \"wrong\"", nil
 }
 
-func (f fakeClient) Sample(context.Context) (postgresql.Sample, error) {
+func (f fakeClient) Sample(ctx context.Context) (postgresql.Sample, error) {
+	var duration time.Duration
+	f.set(func() { duration = f.sampleTime })
+	if duration > 0 && !mono.Sleep(ctx, duration) {
+		return postgresql.Sample{}, ctx.Err()
+	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.dataDir.Running || f.silent {

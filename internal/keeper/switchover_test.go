@@ -14,6 +14,13 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
+// beginPreparation stores a switchover from db1 to db2.
+func (h *harness) beginPreparation() {
+	h.put(h.client.Raw().ExtKey(store.ExtSwitchover), string(store.Encode(cluster.Switchover{
+		ID: "s", Attempt: "1", ClusterUID: "cluster1", Master: "db1", Target: "db2", Phase: cluster.Preparing,
+	})))
+}
+
 // Otherwise a target that froze before the checkpoint would appear to have replayed it.
 func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -22,13 +29,7 @@ func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 		synctest.Sleep(3 * time.Second)
 		// While clients write, the last record that is known to be flushed is an old one.
 		h.pg.set(func() { h.pg.sample.Position, h.pg.sample.Replayed = 160, 100 })
-		st := cluster.Switchover{
-			ID: "s", Attempt: "1", ClusterUID: "cluster1", Master: "db1", Target: "db2", Phase: cluster.Preparing,
-		}
-		if _, err := h.client.Raw().Commit(t.Context(), nil,
-			[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
-			t.Fatal(err)
-		}
+		h.beginPreparation()
 		synctest.Sleep(execute.CheckpointPositionTimeout / 2)
 		if got := h.info().SwitchoverProgress; got != nil {
 			t.Errorf("before a later record is known, it reports %+v", got)
@@ -37,6 +38,29 @@ func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 		synctest.Sleep(execute.CheckpointPositionTimeout / 4)
 		if got := h.info().SwitchoverProgress; got == nil || !got.Prepared || got.Position != 170 {
 			t.Errorf("with a record at 170 it reports %+v", got)
+		}
+	})
+}
+
+func TestBusyMasterIsPreparedAndStaysHealthy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		synctest.Sleep(3 * time.Second)
+		h.pg.set(func() {
+			h.pg.sample.Position, h.pg.sample.Replayed = 160, 100
+			h.pg.sampleTime = 2 * execute.CheckpointPositionTimeout
+		})
+
+		h.beginPreparation()
+		for range 200 {
+			synctest.Sleep(100 * time.Millisecond)
+			if !h.info().PostgresState.Healthy {
+				t.Fatal("the master is reported as unhealthy")
+			}
+		}
+		if got := h.info().SwitchoverProgress; got == nil || !got.Prepared || got.Position != 100 {
+			t.Errorf("it reports %+v, want a preparation at 100", got)
 		}
 	})
 }

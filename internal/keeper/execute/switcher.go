@@ -3,6 +3,7 @@ package execute
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -75,16 +76,8 @@ func (s *switcher) prepareSwitchover(ctx context.Context, cd *cluster.ClusterDat
 		}
 	}
 
-	// While clients write, the last record that is known to be flushed may precede the checkpoint. A later one
-	// follows in a moment.
-	waitCtx, cancel := context.WithTimeout(ctx, CheckpointPositionTimeout)
-	defer cancel()
-	var flushed, end wal.LSN
-	err := s.monitor.Await(waitCtx, func(o postgresql.Observation) bool {
-		flushed, end = cmp.Or(flushed, o.Position), o.Replayed
-		return end >= flushed
-	})
-	if ctx.Err() != nil || end == 0 {
+	end, err := s.positionAfterCheckpoint(ctx, cd.Cluster.Spec.Settings().RequestTimeout.Duration)
+	if err != nil {
 		return fmt.Errorf("read the position of the checkpoint: %w", err)
 	}
 
@@ -104,6 +97,27 @@ func (s *switcher) prepareSwitchover(ctx context.Context, cd *cluster.ClusterDat
 	}
 	s.memory.apply(reconcile.SwitchoverProgressed(progress))
 	return s.publisher.Publish(ctx)
+}
+
+// positionAfterCheckpoint returns the end of a flushed record. While clients write, the last record that is known to
+// be flushed may precede the checkpoint. A later one follows in a moment, unless the master is too busy for samples.
+func (s *switcher) positionAfterCheckpoint(ctx context.Context, requestTimeout time.Duration) (wal.LSN, error) {
+	waitCtx, cancel := mono.WithTimeout(ctx, 2*requestTimeout) // another sample may be in progress
+	defer cancel()
+
+	var flushed, end wal.LSN
+	err := s.monitor.Await(waitCtx, func(o postgresql.Observation) bool {
+		if flushed == 0 {
+			flushed = o.Position
+			time.AfterFunc(CheckpointPositionTimeout, cancel)
+		}
+		end = o.Replayed
+		return end >= flushed
+	})
+	if end == 0 {
+		return 0, cmp.Or(err, errors.New("no record is known to be flushed"))
+	}
+	return end, ctx.Err()
 }
 
 // stopForSwitchover executes reconcile.StopForSwitchover. It announces the shutdown beforehand, and reports the

@@ -150,8 +150,8 @@ func (m *Monitor) Observation() postgresql.Observation {
 func (m *Monitor) RequestRefresh() { m.refreshRequested.Notify() }
 
 // Refresh inspects and samples the instance, and records the result. Calls are serialized. It is not
-// an error if the instance doesn't respond; the observation then has no sample. A cancelled call
-// records nothing.
+// an error if the instance doesn't respond; the observation then has no sample. A call whose
+// context ends records nothing, because the caller's deadline says nothing about the instance.
 func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 	if err := m.refreshing.Acquire(ctx, 1); err != nil {
 		return postgresql.Observation{}, err
@@ -163,7 +163,7 @@ func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 	if err != nil {
 		return postgresql.Observation{}, err
 	}
-	if err := ctx.Err(); errors.Is(err, context.Canceled) {
+	if err := ctx.Err(); err != nil {
 		return postgresql.Observation{}, err
 	}
 	m.record(&o, list)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -62,28 +64,36 @@ func (p *runningPrimary) Sample(ctx context.Context) (postgresql.Sample, error) 
 	return postgresql.Sample{Primary: true}, ctx.Err()
 }
 
-// A step is cancelled when its specification changes. That is no evidence that the instance has failed.
-func TestCancelledRefreshKeepsTheLatestObservation(t *testing.T) {
-	instance := &runningPrimary{onQuery: func() {}}
-	m := New(Options{
-		Transitions: &log.Transitions{Logger: zap.NewNop(), Clock: mono.Now},
-		Cluster:     clusterview.New(clusterview.Options{}),
-		Stored:      func() state.State { return state.State{} },
-		SyncList:    func() conf.SyncList { return conf.SyncList{} },
-		Client:      instance,
-		DataReader:  instance,
-	}, 0)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	if first, err := m.Refresh(ctx); err != nil || !first.HasSample() {
-		t.Fatalf("Refresh() = %+v, %v, want a sample", first, err)
-	}
+// A step is cancelled when its specification changes, and a switchover waits only briefly for a sample. Neither is
+// evidence that the instance has failed.
+func TestInterruptedRefreshKeepsTheLatestObservation(t *testing.T) {
+	for _, cause := range []error{context.Canceled, context.DeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			instance := &runningPrimary{onQuery: func() {}}
+			m := New(Options{
+				Transitions: &log.Transitions{Logger: zap.NewNop(), Clock: mono.Now},
+				Cluster:     clusterview.New(clusterview.Options{}),
+				Stored:      func() state.State { return state.State{} },
+				SyncList:    func() conf.SyncList { return conf.SyncList{} },
+				Client:      instance,
+				DataReader:  instance,
+			}, 0)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if first, err := m.Refresh(ctx); err != nil || !first.HasSample() {
+				t.Fatalf("Refresh() = %+v, %v, want a sample", first, err)
+			}
 
-	instance.onQuery = cancel
-	if _, err := m.Refresh(ctx); !errors.Is(err, context.Canceled) {
-		t.Errorf("Refresh() = %v, want %v", err, context.Canceled)
-	}
-	if !m.Observation().HasSample() {
-		t.Error("the latest observation has no sample")
+			instance.onQuery = cancel
+			if errors.Is(cause, context.DeadlineExceeded) {
+				instance.onQuery = func() { <-ctx.Done() }
+			}
+			if _, err := m.Refresh(ctx); !errors.Is(err, cause) {
+				t.Errorf("Refresh() = %v, want %v", err, cause)
+			}
+			if !m.Observation().HasSample() {
+				t.Errorf("%v: the latest observation has no sample", cause)
+			}
+		})
 	}
 }
