@@ -35,7 +35,7 @@ var (
 	hostFailure = regexp.MustCompile(`(?i)could not (create any|fork|load|access file)|shared memory|semaphores|` +
 		`\.s\.PGSQL|out of memory|cannot allocate memory|too many open files|` +
 		`read-only file system|fork/exec|signal: killed`)
-	diskFull = regexp.MustCompile(`(?i)no space left|disk quota`)
+	diskFull = regexp.MustCompile(`(?i)no space left|disk quota|check free disk space`) // the last after a short write
 	tlsFile  = regexp.MustCompile(`(?:key|certificate|revocation list) file "([^"]*)"`)
 	// tlsFailure matches the errors of be_tls_init in be-secure-openssl.c.
 	tlsFailure = regexp.MustCompile(`(server|root) certificate file|private key|certificate revocation list|` +

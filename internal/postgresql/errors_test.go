@@ -32,6 +32,7 @@ func TestHostFaultOf(t *testing.T) {
 	for message, want := range map[string]cluster.HostFault{
 		"could not locate a valid checkpoint record":                       "",
 		"could not write to file: No space left on device":                 cluster.HostLacksSpace,
+		"wrote only 4096 of 8192 bytes at block 20; Check free disk space": cluster.HostLacksSpace,
 		"could not write to file: Disk quota exceeded":                     cluster.HostLacksSpace,
 		"could not create any TCP/IP sockets":                              cluster.HostLacksResource,
 		`private key file "/etc/tls/server.key" has group or world access`: cluster.HostLacksTLS,
