@@ -263,7 +263,8 @@ func TestPreviousMasterBecomesSyncStandby(t *testing.T) {
 	net.Heal()
 	c.AwaitHealthy(3*waitTimeout, 3)
 	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(waitTimeout, "select count(*) from rows", "2")
+		// An insert that has timed out while it waited for a standby commits too.
+		k.SQL().AwaitQuery(waitTimeout, "select count(distinct id) from rows", "2")
 	}
 }
 
