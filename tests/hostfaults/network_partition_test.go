@@ -181,7 +181,8 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 		{
 			"from everybody", "the master does not answer its standbys",
 			// FastSpec's failInterval counts from the last heartbeat, so it could expire before silenceTimeout.
-			harness.Spec{"synchronousReplication": true, "failInterval": "20s"},
+			// After proxyTimeout the isolated master stops, but the test needs two masters.
+			harness.Spec{"synchronousReplication": true, "failInterval": "20s", "proxyTimeout": "60s"},
 			func(_ *network.Network, master *network.Host) { master.Unplug() },
 			func(_ *network.Network, master *network.Host) { master.Plug() },
 		},
