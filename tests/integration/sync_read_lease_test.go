@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -236,7 +237,14 @@ func TestPromotionSkipsTheReadLeaseOfAStoppedMaster(t *testing.T) {
 	if logged := change("switchover", func(*harness.Keeper) { c.Ctl("switchover", "--yes") }); logged(waits) {
 		t.Error("a switchover has waited")
 	}
-	if logged := change("killed PostgreSQL", (*harness.Keeper).KillPostgres); logged(waits) && !logged(ended) {
+	// A master that recovers quickly is not replaced. PostgreSQL doesn't start with a slot that has no state file.
+	killForGood := func(old *harness.Keeper) {
+		if err := os.Mkdir(filepath.Join(old.PGDir(), "pg_replslot", "damaged"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		old.KillPostgres()
+	}
+	if logged := change("killed PostgreSQL", killForGood); logged(waits) && !logged(ended) {
 		t.Error("the promotion has ignored the old master's keeper")
 	}
 	if logged := change("killed keeper too", (*harness.Keeper).KillBoth); logged(ended) {
