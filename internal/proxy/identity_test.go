@@ -174,7 +174,13 @@ func TestClientDoesNotShareAVerificationThatHasBegun(t *testing.T) {
 // suspect writes a suspicion against db1.
 func (w *world) suspect() {
 	w.t.Helper()
-	s := cluster.Suspicion{ClusterUID: "cluster1", DB: "db1", Count: 1}
+	w.suspectFor("")
+}
+
+// suspectFor is like suspect, but the suspicion has a cause.
+func (w *world) suspectFor(cause cluster.SuspicionCause) {
+	w.t.Helper()
+	s := cluster.Suspicion{ClusterUID: "cluster1", DB: "db1", Count: 1, Cause: cause}
 	if _, err := w.admin.AdvanceSuspicion(context.Background(), "keeper_of_db2", s, 0); err != nil {
 		w.t.Fatal(err)
 	}

@@ -121,11 +121,8 @@ func TestFrequentSuspicionsDoNotFloodASlowMaster(t *testing.T) {
 			return serverOf("db1")(startup)
 		})
 
-		s := cluster.Suspicion{ClusterUID: "cluster1", DB: "db1", Count: 1, Cause: cluster.CauseSilent}
 		for range 60 {
-			if _, err := w.admin.AdvanceSuspicion(context.Background(), "keeper_of_db2", s, 0); err != nil {
-				w.t.Fatal(err)
-			}
+			w.suspectFor(cluster.CauseSilent)
 			w.advance(50 * time.Millisecond)
 			if err := w.admin.RefuteSuspicions(context.Background(), "keeper_of_db2"); err != nil {
 				w.t.Fatal(err)
