@@ -128,20 +128,27 @@ func TestLiveMasterIsNotReplaced(t *testing.T) {
 		}
 		harness.WantSameMaster(t, c, long)
 	})
-	t.Run("new connections are rejected, established ones live", func(t *testing.T) {
-		t.Parallel()
-		c, front := rejectable(t, byDefault)
-		w := harness.StartWriter(c.Proxies[0].SQL())
-		w.AwaitRows(t, waitTimeout, 20)
-		front.reject()
-		if _, err := c.Proxies[0].SQL().Try(time.Second, "select 1"); err == nil {
-			t.Fatal("a new connection was made")
-		}
-		harness.WantSameMaster(t, c, long)
-		if n := w.Connections(); n > 0 {
-			t.Errorf("%d connections have ended", n)
-		}
-	})
+	for name, endsProbes := range map[string]bool{"established ones live": false, "the standby's keeper has no session": true} {
+		t.Run("new connections are rejected, "+name, func(t *testing.T) {
+			t.Parallel()
+			c, front := rejectable(t, byDefault)
+			w := harness.StartWriter(c.Proxies[0].SQL())
+			w.AwaitRows(t, waitTimeout, 20)
+			master, _ := c.Roles()
+			master.AwaitProbed(waitTimeout, 1)
+			front.reject()
+			if endsProbes {
+				master.EndProbeSessions()
+			}
+			if _, err := c.Proxies[0].SQL().Try(time.Second, "select 1"); err == nil {
+				t.Fatal("a new connection was made")
+			}
+			harness.WantSameMaster(t, c, 2*long) // a standby reports after 4.5 s that it can't reach the master
+			if n := w.Connections(); n > 0 {
+				t.Errorf("%d connections have ended", n)
+			}
+		})
+	}
 	t.Run("new connections are rejected and the keeper is silent", func(t *testing.T) {
 		t.Parallel()
 		c, front := rejectable(t, asyncOnly) // a synchronous master that nothing can connect to is replaced

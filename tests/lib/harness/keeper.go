@@ -98,10 +98,17 @@ func (k *Keeper) SQL() Server {
 // refused connection for a start in progress rather than for a crash (protocol.md D1).
 func (k *Keeper) AwaitProbed(timeout time.Duration, n int) {
 	k.t.Helper()
-	const pings = `select count(*) from pg_stat_activity
-		where query like 'select case when not pg_is_in_recovery() %' and client_addr is not null`
-	k.SQL().AwaitQuery(timeout, pings, strconv.Itoa(n))
+	k.SQL().AwaitQuery(timeout, "select count(*)"+fromProbeSessions, strconv.Itoa(n))
 }
+
+// EndProbeSessions terminates the sessions in which the keepers of the standbys ping the instance.
+func (k *Keeper) EndProbeSessions() {
+	k.t.Helper()
+	k.SQL().Query("select pg_terminate_backend(pid)" + fromProbeSessions)
+}
+
+const fromProbeSessions = ` from pg_stat_activity
+	where query like 'select case when not pg_is_in_recovery() %' and client_addr is not null`
 
 // PGDir is PostgreSQL's data directory.
 func (k *Keeper) PGDir() string { return filepath.Join(k.DataDir, "postgres") }

@@ -61,8 +61,8 @@ type Loss struct {
 // ready for use.
 type Evidence struct {
 	lostSince mono.Time
-	// unaccepted is the time for which probes have been sent since one was last accepted or answered. That time is
-	// counted in intervals between probes, so a pause of this process adds nothing.
+	// unaccepted is the time for which probes have been sent since one was last accepted, answered, or refused while the
+	// standby streams. That time is counted in intervals between probes, so a pause of this process adds nothing.
 	unaccepted time.Duration
 
 	heardAt   mono.Time // when the latest answered probe was sent
@@ -215,6 +215,9 @@ func (e *Evidence) Accepted(sentAt mono.Time) {
 func (e *Evidence) Refused() {
 	e.closed, e.refused, e.foreign = true, true, false
 	e.queuedAt, e.loginAt, e.loginFailures = 0, 0, 0
+	if e.standby.Streaming {
+		e.unaccepted = 0 // a firewall is the cause, and packets pass in both directions
+	}
 }
 
 // ConnectAnswered records that PostgreSQL has responded to a Connect. PostgreSQL responds even while it starts up, has

@@ -224,6 +224,9 @@ func TestUnreachable(t *testing.T) {
 		for now := time.Duration(0); now <= 5*time.Second; now += tt.interval {
 			e.NextProbes(at(now), timing)
 			tt.afterProbe(&e)
+			if !tt.want && e.Unreachable(timing) { // the sentinel acts on a single report
+				t.Errorf("%s: unreachable after %v", name, now)
+			}
 		}
 		if got := e.Unreachable(timing); got != tt.want {
 			t.Errorf("%s: unreachable = %t, want %t", name, got, tt.want)
