@@ -14,19 +14,24 @@ import (
 // connected. Three intervals are just below cluster.MaxJoinDelay, so a standby is allowed nearly all of that time.
 const catchUpPollInterval = 300 * time.Millisecond
 
+// negligibleLag is a lag, in bytes, that a standby makes up in time even if it has had nothing to confirm lately.
+const negligibleLag = 1 << 20
+
 // catchUpTracker determines the standbys for which commits would wait longer than cluster.MaxJoinDelay.
 //
 // The lag in bytes doesn't show that: under a steady load it may never be small, and on a slow network even a small one
 // takes long. So the tracker remembers the primary's positions for that time. A standby has caught up if it has
-// confirmed the oldest of them.
+// confirmed the oldest of them. A burst of WAL may have followed that position, so the standby must also have advanced
+// meanwhile by as much as it still lacks.
 type catchUpTracker struct {
 	recent []timedPosition // the oldest first
 }
 
-// timedPosition is the position in a sample of the primary, and when that sample began.
+// timedPosition has the positions in a sample of the primary, and when that sample began.
 type timedPosition struct {
-	at       mono.Time
-	position wal.LSN
+	at        mono.Time
+	position  wal.LSN
+	confirmed map[string]wal.LSN // by the standby's DB UID
 }
 
 // observe returns Followers.Behind. db is the primary's DB, and may be nil.
@@ -36,19 +41,30 @@ func (t *catchUpTracker) observe(o postgresql.Observation, db *cluster.DB) (behi
 		return nil
 	}
 
-	t.recent = slices.DeleteFunc(t.recent, func(p timedPosition) bool { return o.At.Sub(p.at) > cluster.MaxJoinDelay })
-	t.recent = append(t.recent, timedPosition{at: o.Began, position: o.Position})
-
 	confirmed := map[string]wal.LSN{}
 	for uid, row := range standbys(o) {
 		confirmed[uid] = awaitedPosition(&o.Sample)(row)
 	}
+	t.recent = slices.DeleteFunc(t.recent, func(p timedPosition) bool { return o.At.Sub(p.at) > cluster.MaxJoinDelay })
+	t.recent = append(t.recent, timedPosition{at: o.Began, position: o.Position, confirmed: confirmed})
+
 	for _, uid := range db.Spec.Followers {
-		if confirmed[uid] < t.recent[0].position {
+		lag := wal.Lag(confirmed[uid], o.Position)
+		if confirmed[uid] < t.recent[0].position || lag > max(t.advanceOf(uid, confirmed[uid]), negligibleLag) {
 			behind = append(behind, uid)
 		}
 	}
 	return behind
+}
+
+// advanceOf returns how many bytes the standby has confirmed since the first recent sample that shows it.
+func (t *catchUpTracker) advanceOf(uid string, confirmed wal.LSN) uint64 {
+	for _, p := range t.recent {
+		if p.confirmed[uid] != 0 {
+			return wal.Lag(p.confirmed[uid], confirmed)
+		}
+	}
+	return 0
 }
 
 // awaitsCatchUp reports whether a synchronous primary commits alone, and has a standby that could be listed.

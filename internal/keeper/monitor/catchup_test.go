@@ -52,3 +52,33 @@ func TestStandbyIsBehindByTimeAndNotByBytes(t *testing.T) {
 		}
 	}
 }
+
+// A standby that has confirmed all WAL from before a burst may still need long for the burst.
+func TestStandbyIsBehindRightAfterABurst(t *testing.T) {
+	const start, mb = 1 << 40, 1 << 20
+	for name, tt := range map[string]struct {
+		written wal.LSN   // after the first sample
+		flushed []wal.LSN // in each sample; 0 while the standby is not connected
+		want    bool
+	}{
+		"a slow standby":             {40 * mb, []wal.LSN{start, start + mb, start + 2*mb}, true},
+		"it has only just connected": {40 * mb, []wal.LSN{0, 0, start + 2*mb}, true},
+		"a fast standby":             {40 * mb, []wal.LSN{start, start + 15*mb, start + 30*mb}, false},
+		"a commit is on its way":     {100, []wal.LSN{start, start, start}, false},
+	} {
+		db := &cluster.DB{Spec: &cluster.DBSpec{SynchronousReplication: true, Followers: []string{"db2"}}}
+		var tracker catchUpTracker
+		var behind []string
+		for i, flushed := range tt.flushed {
+			now := mono.Time(0).Add(time.Minute + time.Duration(i)*catchUpPollInterval)
+			sample := postgresql.Sample{Primary: true, Position: start + wal.LSN(min(i, 1))*tt.written}
+			if flushed != 0 {
+				sample.Standbys = []postgresql.ReplicationRow{{Slot: "stolon_db2", Flush: flushed}}
+			}
+			behind = tracker.observe(postgresql.Observation{Began: now, At: now, Queried: true, Sample: sample}, db)
+		}
+		if got := slices.Contains(behind, "db2"); got != tt.want {
+			t.Errorf("%s: behind = %t, want %t", name, got, tt.want)
+		}
+	}
+}
