@@ -255,7 +255,11 @@ func TestPreviousMasterBecomesSyncStandby(t *testing.T) {
 	c.AwaitRoute(waitTimeout, second)
 	first.Start()
 	at := time.Now()
-	c.Proxies[0].SQL().AwaitQuery(3*waitTimeout, "insert into rows values (2) returning id", "2")
+	c.Proxies[0].SQL().AwaitQuery(3*waitTimeout, "select 1", "1")
+	// The insert is sent once, because one that times out while it waits for a standby commits too.
+	if _, err := c.Proxies[0].SQL().Try(3*waitTimeout, "insert into rows values (2)"); err != nil {
+		t.Fatal(err)
+	}
 	t.Logf("it takes writes %s after the start of the master before", time.Since(at).Round(time.Millisecond))
 	if now, _ := c.Roles(); now != second {
 		t.Errorf("%s is master, not %s", now.UID, second.UID)
@@ -264,8 +268,7 @@ func TestPreviousMasterBecomesSyncStandby(t *testing.T) {
 	net.Heal()
 	c.AwaitHealthy(3*waitTimeout, 3)
 	for _, k := range c.Keepers {
-		// An insert that has timed out while it waited for a standby commits too.
-		k.SQL().AwaitQuery(waitTimeout, "select count(distinct id) from rows", "2")
+		k.SQL().AwaitQuery(waitTimeout, "select count(*) from rows", "2")
 	}
 }
 
