@@ -128,7 +128,7 @@ func TestLiveMasterIsNotReplaced(t *testing.T) {
 		}
 		harness.WantSameMaster(t, c, long)
 	})
-	for name, endsProbes := range map[string]bool{"established ones live": false, "the standby's keeper has no session": true} {
+	for name, endsProbes := range map[string]bool{"established ones live": false, "the probes' session ends": true} {
 		t.Run("new connections are rejected, "+name, func(t *testing.T) {
 			t.Parallel()
 			c, front := rejectable(t, byDefault)
