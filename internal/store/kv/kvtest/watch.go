@@ -2,6 +2,7 @@ package kvtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -40,23 +41,24 @@ func watchOrder(t *testing.T, b kv.Backend) {
 	w := b.Watch(t.Context(), "t/w/")
 	next(t, w)
 	var got []string
-	see := func() {
+	// A backend repeats a slow request, and only a condition keeps it from being applied twice (protocol.md C7).
+	unchanged := kv.Condition{Key: "t/w/a"}
+	for _, op := range []kv.Op{{Value: []byte("1")}, {Value: []byte("2")}, {Delete: true}, {Value: []byte("3")}} {
+		op.Key = unchanged.Key
+		_, err := b.Commit(t.Context(), []kv.Condition{unchanged}, []kv.Op{op})
+		if err != nil && !errors.Is(err, kv.ErrOutcomeUnknown) {
+			t.Fatal(err)
+		}
 		ch := next(t, w)
 		for _, k := range ch.Deletes {
 			got = append(got, "-"+k)
+			unchanged.Revision = 0
 		}
 		for _, pair := range ch.Puts {
 			got = append(got, pair.Key+"="+string(pair.Value))
+			unchanged.Revision = pair.Revision
 		}
 	}
-	Put(t, b, "t/w/a", "1")
-	see()
-	Put(t, b, "t/w/a", "2")
-	see()
-	del(t, b, "t/w/a")
-	see()
-	Put(t, b, "t/w/a", "3")
-	see()
 	want := []string{"t/w/a=1", "t/w/a=2", "-t/w/a", "t/w/a=3"}
 	if !slices.Equal(got, want) {
 		t.Errorf("changes = %v, want %v", got, want)
