@@ -228,7 +228,7 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 			Level:   event.Info,
 			Message: "no cluster data available, waiting for it to appear", // as in 0.17
 			Remedy: []event.Action{
-				{Do: "if the store has lost the cluster, restore a copy", Command: event.RestoreCommand},
+				{Do: "restore a copy, if the store has lost the cluster", Command: event.RestoreCommand},
 				{Do: "create a cluster", Command: "stolonctl init"},
 			},
 		}})

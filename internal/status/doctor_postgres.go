@@ -147,7 +147,7 @@ func checkRemoteApply(f Facts) []event.Problem {
 	forAll := patchSpec("set it for the whole cluster", `{"pgParameters": {"synchronous_commit": "remote_apply"}}`)
 	var problems []event.Problem
 	for _, c := range f.checkup(f.Status.Master).RemoteApply {
-		remove := event.Action{Do: "or remove the setting, with SQL in that database", Command: printableSQL(c.Remedy)}
+		remove := event.Action{Do: "remove the setting instead, with SQL in that database", Command: printableSQL(c.Remedy)}
 		problems = append(problems, event.PartialRemoteApply.Problem(c.Object).With(forAll, remove))
 	}
 	return problems

@@ -227,7 +227,7 @@ func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 				master.UID, own.TimelineID, own.XLogPos, masters.XLogPos),
 			event.Action{Do: "stop the applications' writes, and dump the databases of both instances"},
 			event.Action{
-				Do:         "then continue with the standby's data, without what the master has committed since its loss",
+				Do:         "continue afterwards with the standby's data, without what the master has committed since its loss",
 				Command:    event.AdoptCommand(k.UID),
 				LastResort: true,
 			})
