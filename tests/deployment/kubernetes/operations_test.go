@@ -160,17 +160,21 @@ func testDeletedObjects(t *testing.T, c *kubecluster.Cluster) {
 	if _, err := kubecluster.Try("", "kubectl", "--namespace", d.Namespace, "delete", store); err == nil {
 		t.Fatal("the ConfigMap is not protected")
 	}
-	recoverFromDeletedStore(t, d)
+	recoverFromDeletedStore(t, d, false)
 	w.AwaitRows(t, timeout, 20)
 	wantAllRows(t, d, w, "the deletion of the ConfigMap")
 }
 
 // recoverFromDeletedStore deletes the ConfigMap, and runs the first command that "stolonctl status" advises.
-func recoverFromDeletedStore(t *testing.T, d *kubecluster.Database) {
+func recoverFromDeletedStore(t *testing.T, d *kubecluster.Database, wasRestored bool) {
 	t.Helper()
 	master := strings.Replace(d.Master().Metadata.Name, "stolon-keeper-", "keeper", 1)
 	d.Kubectl("label", "configmap/stolon-cluster-stolon", "component-")
 	d.Kubectl("delete", "configmap/stolon-cluster-stolon")
+	if wasRestored {
+		d.Kubectl("rollout", "restart", "deployment/stolon-sentinel")
+		d.Kubectl("rollout", "status", "deployment/stolon-sentinel", "--timeout", timeout.String())
+	}
 
 	var command string
 	harness.Await(t, timeout, "status advises to continue with "+master, func() (string, bool) {
@@ -335,7 +339,7 @@ func testBackups(t *testing.T, c *kubecluster.Cluster) {
 		app.AwaitQuery(timeout, "select count(*) from saved", "2")
 
 		app.Query("insert into saved values (4)")
-		recoverFromDeletedStore(t, d) // that must not restore the backup again
+		recoverFromDeletedStore(t, d, true) // that must not restore the backup again
 		app.AwaitQuery(timeout, "select max(n) from saved", "4")
 	})
 }
