@@ -9,6 +9,9 @@ import (
 // standbys, although minSynchronousStandbys doesn't require it (protocol.md S8).
 const MaxJoinDelay = time.Second
 
+// MaxJoinLag is a lag, in bytes, that any standby makes up so quickly that commits hardly notice if they wait for it.
+const MaxJoinLag = 1 << 20
+
 // HealthyStandbys returns the healthy DBs other than the master that have their data, sorted by UID.
 func (c *ClusterData) HealthyStandbys() []*DB {
 	var standbys []*DB

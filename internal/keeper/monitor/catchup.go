@@ -14,9 +14,6 @@ import (
 // connected. Three intervals are just below cluster.MaxJoinDelay, so a standby is allowed nearly all of that time.
 const catchUpPollInterval = 300 * time.Millisecond
 
-// negligibleLag is a lag, in bytes, that a standby makes up in time even if it has had nothing to confirm lately.
-const negligibleLag = 1 << 20
-
 // catchUpTracker determines the standbys for which commits would wait longer than cluster.MaxJoinDelay.
 //
 // The lag in bytes doesn't show that: under a steady load it may never be small, and on a slow network even a small one
@@ -50,7 +47,7 @@ func (t *catchUpTracker) observe(o postgresql.Observation, db *cluster.DB) (behi
 
 	for _, uid := range db.Spec.Followers {
 		lag := wal.Lag(confirmed[uid], o.Position)
-		if confirmed[uid] < t.recent[0].position || lag > max(t.advanceOf(uid, confirmed[uid]), negligibleLag) {
+		if confirmed[uid] < t.recent[0].position || lag > max(t.advanceOf(uid, confirmed[uid]), cluster.MaxJoinLag) {
 			behind = append(behind, uid)
 		}
 	}

@@ -124,7 +124,7 @@ func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []strin
 		return true
 	}
 	return slices.ContainsFunc(c.Standbys(election.Ready), func(other *election.Member) bool {
-		return !slices.Contains(listed, other.UID) && other.CanConfirmCommits && !lagsBy(c, other, maxJoinLag)
+		return !slices.Contains(listed, other.UID) && other.CanConfirmCommits && !lagsBy(c, other, cluster.MaxJoinLag)
 	})
 }
 
@@ -134,7 +134,7 @@ func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []strin
 func lagsBehindFork(c *election.Cluster, m *election.Member) bool {
 	master := wal.Branch{Timeline: c.Master.Timeline, History: c.Master.DB.Status.TimelinesHistory}
 	fork, _ := master.Left(m.Timeline) // 0 unless the standby is on an earlier timeline
-	return !m.MayBeLegacy && wal.Lag(m.ReplayPosition, fork) > maxJoinLag
+	return !m.MayBeLegacy && wal.Lag(m.ReplayPosition, fork) > cluster.MaxJoinLag
 }
 
 // isFarBehind reports whether commits would wait noticeably for the standby to catch up.

@@ -10,10 +10,6 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// maxJoinLag is the largest lag, in bytes, of a standby that replaces a working one. Commits wait until the new standby
-// has caught up.
-const maxJoinLag = 1 << 20
-
 // Initial returns the sorted list of a new master: the most advanced of its followers that run. The master can then
 // acknowledge commits as soon as these followers stream from it (protocol.md S10). Beyond the minimum, commits
 // don't wait for one that has to catch up first.
@@ -228,5 +224,5 @@ func keepsUp(c *election.Cluster, m *election.Member) bool {
 // isClose reports whether commits would hardly notice if the standby replaced one that works. Unlike keepsUp, it needs
 // proof in the standby's own report, so it also applies under a master of 0.17.
 func isClose(c *election.Cluster, m *election.Member) bool {
-	return isSteady(m) && wal.Lag(m.Position, c.Master.Position) < maxJoinLag
+	return isSteady(m) && wal.Lag(m.Position, c.Master.Position) < cluster.MaxJoinLag
 }

@@ -173,15 +173,15 @@ func TestDesiredIncludesASuccessor(t *testing.T) {
 	onlyB := fixture.NeverMaster("a")
 
 	p := check(t, becomes(list("a"), list("a", "b")), onlyB)
-	p.True("added when it is close", lag(maxJoinLag-1))
-	p.False("not added while it would delay commits", lag(maxJoinLag))
+	p.True("added when it is close", lag(cluster.MaxJoinLag-1))
+	p.False("not added while it would delay commits", lag(cluster.MaxJoinLag))
 
-	p = check(t, becomes(nil, list("b")), lag(maxJoinLag))
+	p = check(t, becomes(nil, list("b")), lag(cluster.MaxJoinLag))
 	p.True("first in an empty list", onlyB)
 	p.False("both can be master")
 
 	// Under load each standby seems to lag until it has reported after the master.
-	p = check(t, becomes(list("a", "b"), list("b")), lag(2*maxJoinLag))
+	p = check(t, becomes(list("a", "b"), list("b")), lag(2*cluster.MaxJoinLag))
 	p.True("stays when the list shrinks", onlyB)
 	p.False("two are wanted", onlyB, maxTwo)
 	p.False("it is unhealthy", onlyB, fixture.Unhealthy("b"))
@@ -201,8 +201,8 @@ func TestCommitsDoNotWaitForALaggingStandby(t *testing.T) {
 
 	p := check(t, overtaken(list("a"), nil), flushed(1000, far))
 	p.True("b has caught up")
-	p.True("b has nearly caught up", flushed(1000, far-maxJoinLag))
-	p.False("b lags too", flushed(1000, far-maxJoinLag-1))
+	p.True("b has nearly caught up", flushed(1000, far-cluster.MaxJoinLag))
+	p.False("b lags too", flushed(1000, far-cluster.MaxJoinLag-1))
 	p.False("a is close", flushed(1001, far))
 	p.False("b is not streaming", fixture.NotStreaming("b"))
 	p.False("no report of the master", fixture.NoReport("m"))
@@ -234,7 +234,8 @@ func TestDesiredSpreadsOverZones(t *testing.T) {
 		return func(c *election.Cluster) bool { return slices.Equal(Desired(c, current, nil), want) }
 	}
 
-	p := check(t, desires(list("a"), list("b")), zones("north", "north", "south"), fixture.AtPosition(999+maxJoinLag, "m"))
+	p := check(t, desires(list("a"), list("b")), zones("north", "north", "south"),
+		fixture.AtPosition(999+cluster.MaxJoinLag, "m"))
 	p.True("b replaces a")
 	p.False("b is in the master's zone", zones("north", "north", "north"))
 	p.False("b has no zone", zones("north", "north", ""))
