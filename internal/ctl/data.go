@@ -36,6 +36,7 @@ func (e *env) noDataError() error {
 	}
 	return &unusableError{fmt.Errorf(`nil cluster data: <nil>; cluster %q has no cluster data in this store, `+
 		`check --cluster-name and %s. If the store has lost it, restore your newest copy with %q. `+
+		`If you have no copy, see doc/operations/runbook.md#recover-without-a-copy. `+
 		`Only for a new cluster, run "stolonctl init"`, e.flags.ClusterName, scopeFlag, event.RestoreCommand)}
 }
 

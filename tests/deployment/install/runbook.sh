@@ -45,6 +45,30 @@ END
 	[ "$(sql db2 "select count(*) from t")" = "$rows" ] || die "rows are lost"
 }
 
+# check_recovery_without_copy loses the store after a change of master, so that the keeper must not be guessed.
+check_recovery_without_copy() {
+	local last rows before advice
+	echo 'stolonctl switchover --yes' | on db1
+	within 120 "all is well" healthy
+	last=$(master db1)
+	rows=$(sql db1 "insert into t values (2); select count(*) from t")
+	# check_undone_init has set maxSynchronousStandbys, which is not in the inventory.
+	settings() { on db1 <<<"stolonctl spec | jq -S 'del(.initMode, .newConfig, .existingConfig, .maxSynchronousStandbys)'"; }
+	before=$(settings)
+
+	EDIT='/^stolonctl clusterdata write/d' page operations/runbook.md "Restore the cluster data"
+	page operations/runbook.md "Recover without a copy"
+	lists_all() { status_json db1 | grep -E 'Keepers with data: \w+ \w+ \w+;'; }
+	within 60 "status lists all keepers" lists_all
+	advice=$(echo 'stolonctl status' | on db1 | grep -o "stolonctl init --patch '[^']*'")
+	echo "$advice --yes" | on db1
+	within 180 "the cluster is adopted" healthy
+	playbook
+	[ "$(master db1)" = "$last" ] || die "status has not named $last: $advice"
+	[ "$(sql db2 "select count(*) from t")" = "$rows" ] || die "rows are lost"
+	diff <(echo "$before") <(settings) || die "the spec has changed"
+}
+
 part_runbook() {
 	prepare_controller 13
 	playbook
@@ -74,6 +98,7 @@ part_runbook() {
 	operation "Restore the cluster data"
 
 	check_undone_init
+	check_recovery_without_copy
 
 	o=$(other "$(master db1)")
 	echo 'apt-get purge -y stolon-keeper stolon-sentinel stolon-proxy stolonctl' | on "$o" >/dev/null 2>&1 || die "the packages could not be purged on $o"
