@@ -41,15 +41,18 @@ func otherICU(t *testing.T) string {
 	return preload(t, source.String())
 }
 
-// without returns the variable with which PostgreSQL finds no file whose path contains the text.
+// without returns the variable with which PostgreSQL finds no file whose path contains the text. PostgreSQL may be
+// linked against a glibc before 2.33, which has no fstatat, and in which stat is called __xstat.
 func without(t *testing.T, text string) string {
 	t.Helper()
 	return preload(t, fmt.Sprintf(`
+		#include <sys/syscall.h>
 		extern char *strstr(const char *, const char *);
-		extern int openat(int, const char *, int, ...), fstatat(int, const char *, void *, int);
+		extern long syscall(long, ...);
 		static const char *visible(const char *path) { return strstr(path, %q) ? "/nonexistent" : path; }
-		int open(const char *path, int flags, int mode) { return openat(-100, visible(path), flags, mode); }
-		int stat(const char *path, void *result) { return fstatat(-100, visible(path), result, 0); }`, text))
+		int open(const char *path, int flags, int mode) { return syscall(SYS_openat, -100, visible(path), flags, mode); }
+		int stat(const char *path, void *result) { return syscall(SYS_newfstatat, -100, visible(path), result, 0); }
+		int __xstat(int version, const char *path, void *result) { return stat(path, result); }`, text))
 }
 
 // withLocale returns the variable with which PostgreSQL has the locale xx_XX.utf8.
@@ -155,6 +158,10 @@ func TestUnsoundStandbyIsAvoided(t *testing.T) {
 				master.Env, sound.Env = []string{withLocale(t)}, []string{withLocale(t)}
 				master.Restart()
 				c.AwaitHealthy(waitTimeout, 3)
+				if harness.MajorVersion(t) < 15 {
+					// Only a collation shows libc's version. initdb creates one for each locale that it finds.
+					master.SQL().Query(`create collation "xx_XX" (locale = 'xx_XX.utf8')`)
+				}
 			}
 			replicas := c.Proxies[0].SQL()
 			replicas.Port = strconv.Itoa(servers.Port(t))
