@@ -25,10 +25,13 @@ func TestRestartpointDoesNotInterruptThePromotionFromAnArchive(t *testing.T) {
 	config["archiveRecoverySettings"] = harness.Spec{"restoreCommand": fmt.Sprintf(
 		"%s; while test -e %s; do touch %s; sleep 0.1; done; %s",
 		hangOnRequest(a), a.Path("slow.%f"), a.Path("waits"), a.RestoreCommand())}
-	c := standbyCluster(t, primary, 1, config, harness.Spec{"pgParameters": harness.Parameters(map[string]string{
-		"wal_keep_size":               "0",
-		"wal_retrieve_retry_interval": "1min", // the restartpoint always precedes the next attempt
-	})})
+	c := standbyCluster(t, primary, 1, config, harness.Spec{
+		"synchronousReplication": false, // the proof of a list would make the restartpoint too early
+		"pgParameters": harness.Parameters(map[string]string{
+			"wal_keep_size":               "0",
+			"wal_retrieve_retry_interval": "1min", // the restartpoint always precedes the next attempt
+		}),
+	})
 	k := c.Keepers[0]
 
 	primary.SignalServer("background writer", unix.SIGSTOP) // it would write a record after the switch
