@@ -201,19 +201,29 @@ func TestBlockedSenderOfReplacedStandbyDelaysNoCommit(t *testing.T) {
 		}
 
 		// Of two senders with the same priority, PostgreSQL prefers the one that is first in its array.
-		spare.Stop()
-		sender := master.SQL().Query("select pid from pg_stat_replication where sync_state = 'sync'")
-		master.SQL().Query("select pg_terminate_backend(" + sender + ")")
-		master.SQL().AwaitQuery(waitTimeout,
-			"select count(*) from pg_stat_replication where sync_state = 'sync' and pid <> "+sender, "1")
-		spare.Start()
-		c.AwaitHealthy(2*waitTimeout, 3)
-		c.AwaitCaughtUp(waitTimeout, master, standbys...)
+		harness.Await(c.t, 4*waitTimeout, "the sender of the synchronous standby is first", func() (string, bool) {
+			spare.Stop()
+			sender := master.SQL().Query("select pid from pg_stat_replication where sync_state = 'sync'")
+			master.SQL().Query("select pg_terminate_backend(" + sender + ")")
+			master.SQL().AwaitQuery(waitTimeout,
+				"select count(*) from pg_stat_replication where sync_state = 'sync' and pid <> "+sender, "1")
+			spare.Start()
+			c.AwaitHealthy(2*waitTimeout, 3)
+			c.AwaitCaughtUp(waitTimeout, master, standbys...)
+			states := master.SQL().Query(
+				"select string_agg(sync_state, ' ') from pg_stat_get_wal_senders() where state = 'streaming'")
+			return states, states == "sync async"
+		})
 
+		// The sender must be blocked before the list changes.
+		c.Sentinels[0].Stop()
 		silent.SignalServer("walreceiver", unix.SIGSTOP)
 		defer silent.SignalServer("walreceiver", unix.SIGCONT)
-		const fillsBuffers = "select length(pg_logical_emit_message(true, '', repeat('x', 30 << 20))::text) > 0"
-		if _, err := master.SQL().Try(waitTimeout, fillsBuffers); err != nil {
+		master.SQL().Load("select pg_logical_emit_message(false, '', repeat('x', 30 << 20)), pg_switch_wal()")
+		master.SQL().AwaitQuery(waitTimeout,
+			"select sent_lsn - flush_lsn > 1 << 20 from pg_stat_replication where sync_state = 'sync'", "true")
+		c.Sentinels[0].Start()
+		if _, err := master.SQL().Try(waitTimeout, "insert into rows values (1)"); err != nil {
 			c.t.Fatalf("the commit still waits: %v", err)
 		}
 		master.WantLog("terminating the stalled WAL sender")
