@@ -104,7 +104,7 @@ func (k *Keeper) AwaitProbed(timeout time.Duration, n int) {
 // EndProbeSessions terminates the sessions in which the keepers of the standbys ping the instance.
 func (k *Keeper) EndProbeSessions() {
 	k.t.Helper()
-	if k.SQL().Query("select bool_or(pg_terminate_backend(pid))"+fromProbeSessions) != "t" {
+	if k.SQL().Query("select bool_or(pg_terminate_backend(pid))"+fromProbeSessions) != "true" {
 		k.t.Fatal("no keeper has a session on the instance")
 	}
 }
